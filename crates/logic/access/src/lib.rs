@@ -20,9 +20,11 @@ mod edit;
 mod error;
 pub mod etcd;
 mod grant;
+pub mod holds;
 pub mod keyspaces;
 mod ranges;
 mod roles;
+mod shown;
 mod table;
 pub mod tikv;
 
@@ -30,4 +32,5 @@ pub use edit::{ADDED_USERS, Edit};
 pub use error::{AccessError, Denied, Lack};
 pub use grant::{Grant, Need, Use};
 pub use roles::{ANONYMOUS, READY_MADE, ROOT, ReadyMade, Right};
+pub use shown::ShownKey;
 pub use table::{NAME_BYTES_MAX, TABLE_BYTES_MAX, Table, User};

@@ -26,6 +26,10 @@ impl Ranges {
         Self(joined)
     }
 
+    pub(crate) fn all(&self) -> &[KeyRange] {
+        &self.0
+    }
+
     pub(crate) fn has_all(&self) -> bool {
         self.covers(&[], &[])
     }

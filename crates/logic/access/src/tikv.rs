@@ -3,16 +3,18 @@
 
 use base::{HOLD_PLUGIN, RESOLVED_PLUGIN};
 use bytes::Bytes;
+use prost::Message;
 use proto::calls::StoreRequest;
 use proto::coprocessor;
-use proto::kvrpcpb::{ApiVersion, Context, KeyRange, Mutation};
+use proto::kvrpcpb::{ApiVersion, Context, KeyRange, Mutation, RawCoprocessorRequest};
+use proto::pontoonpb::WatchHold;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 
 use crate::error::Denied;
 use crate::grant::Use::{Read, Write};
 use crate::grant::{Grant, Need, Use};
-use crate::keyspaces;
 use crate::roles::Right;
+use crate::{holds, keyspaces};
 
 type R = StoreRequest;
 
@@ -27,7 +29,7 @@ pub enum Verdict {
 }
 
 /// Judges a request. A scan without an end gets the end of the permission in which it begins:
-/// clients in Java send no end, and drop the rows behind theirs.
+/// clients in Java send no end, and drop the rows behind theirs. A hold gets its owner.
 pub fn judge(grant: &Grant, request: &mut StoreRequest) -> Result<Verdict, Denied> {
     match request {
         R::KvGet(r) => grant.keys(Read, [&r.key]),
@@ -67,7 +69,7 @@ pub fn judge(grant: &Grant, request: &mut StoreRequest) -> Result<Verdict, Denie
         }
         R::RawBatchScan(r) => ranges(grant, &r.ranges),
         R::RawChecksum(r) => ranges(grant, &r.ranges),
-        R::RawCoprocessor(r) => plugin(grant, &r.copr_name, &r.ranges),
+        R::RawCoprocessor(r) => plugin(grant, r),
         R::RawPut(r) => grant.keys(Write, [&r.key]),
         R::RawBatchPut(r) => grant.keys(Write, r.pairs.iter().map(|pair| &pair.key)),
         R::RawDelete(r) => grant.keys(Write, [&r.key]),
@@ -100,16 +102,26 @@ pub fn is_plainly_allowed(grant: &Grant, command: &Command) -> bool {
     }
 }
 
+/// The ranges that the user may use so, in key order.
+pub fn permitted(grant: &Grant, to: Use) -> &[base::KeyRange] {
+    grant.ranges(to).all()
+}
+
 fn keys_of(mutations: &[Mutation]) -> impl Iterator<Item = &Bytes> {
     mutations.iter().map(|mutation| &mutation.key)
 }
 
-fn plugin(grant: &Grant, name: &str, asked: &[KeyRange]) -> Result<(), Denied> {
-    match name {
-        // A hold keeps the history of everybody's keys.
-        HOLD_PLUGIN => grant.meets(Need::Right(Right::Backup)),
+fn plugin(grant: &Grant, request: &mut RawCoprocessorRequest) -> Result<(), Denied> {
+    match request.copr_name.as_str() {
+        HOLD_PLUGIN => {
+            // The store refuses the empty name of a malformed hold.
+            let mut hold = WatchHold::decode(&request.data[..]).unwrap_or_default();
+            hold.name = holds::qualified_name(grant, &hold.name)?;
+            request.data = hold.encode_to_vec().into();
+            ranges(grant, &request.ranges)
+        }
         RESOLVED_PLUGIN => grant.meets(Need::AllKeys(Read)),
-        _ => ranges(grant, asked),
+        _ => ranges(grant, &request.ranges),
     }
 }
 

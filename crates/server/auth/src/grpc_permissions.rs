@@ -81,8 +81,8 @@ const CALLS: &[(&str, Need, &str)] = &[
     // Made of calls for keys, which pass the gate again.
     ("v3lockpb.Lock", User, "Lock Unlock"),
     ("v3electionpb.Election", User, "Campaign Proclaim Leader Observe* Resign"),
-    // The tasks of a restore need more: see `backup_api`.
-    ("pontoonpb.Backups", BACKUP, "Work Control"),
+    // Most tasks need a right: see `backup_api`.
+    ("pontoonpb.Backups", Keys, "Work Control"),
     ("pontoonpb.Access", NODE, "Follow"),
     ("backup.Backup", BACKUP, "backup*!"),
     ("logbackup.LogBackup", BACKUP, "GetLastFlushTSOfRegion SubscribeFlushEvent* FlushNow"),

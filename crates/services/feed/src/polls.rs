@@ -7,6 +7,7 @@ use std::time::Duration;
 use base::{HOLD_PLUGIN, Instant, KeyRange, RegionId, TimeStamp, codec};
 use bytes::Bytes;
 use node::errors::{Refusal, check_cluster, region_error, to_response};
+use node::pd::holds::OWNER_END;
 use node::pd::link::LinkError;
 use prost::Message;
 use prost::encoding::{self, WireType, encode_key, encode_varint, uint64};
@@ -144,7 +145,9 @@ impl ChangeFeed {
         range: Option<KeyRange>,
     ) -> Result<WatchHold, Refusal> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
+        let (owner, own) = name.split_once(OWNER_END).unwrap_or(("", name.as_str()));
+        let is_valid = owner.chars().all(|c| is_plain(c) || c == '%') && own.chars().all(is_plain);
+        if own.is_empty() || own.len() > NAME_BYTES_MAX || !is_valid {
             let rule = format!("1 to {NAME_BYTES_MAX} ASCII letters, digits, '-', '_' and '.'");
             return Err(Refusal::Text(format!("the name of a watch has {rule}")));
         }

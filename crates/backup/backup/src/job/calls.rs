@@ -166,12 +166,20 @@ impl<C: Cluster> Job<C> {
         &self,
         task: control_request::Task,
     ) -> Result<ControlResponse, BackupError> {
+        let answer = self.answer_to(task).await?;
+        if answer.refusal.is_empty() { Ok(answer) } else { fail(answer.refusal) }
+    }
+
+    /// The same, but the answer may hold a refusal.
+    pub(super) async fn answer_to(
+        &self,
+        task: control_request::Task,
+    ) -> Result<ControlResponse, BackupError> {
         let request = ControlRequest { cluster_id: self.cluster.cluster_id(), task: Some(task) };
         let mut tries = self.tries();
         loop {
             match self.cluster.control(request.clone()).await {
-                Ok(answer) if answer.refusal.is_empty() => return Ok(answer),
-                Ok(answer) => return fail(answer.refusal),
+                Ok(answer) => return Ok(answer),
                 Err(LinkError::Refused(why)) => {
                     return fail(format!("the placement driver refuses: {why}"));
                 }

@@ -12,6 +12,9 @@ use super::{Cluster, Job};
 use crate::format::Kind;
 use crate::{BackupError, fail};
 
+/// The id of an export, which names its hold on GC, is this and hex digits.
+pub const EXPORT_ID: &str = "export-";
+
 /// An export that has read all rows.
 #[derive(Clone, Debug)]
 pub struct Exported {
@@ -34,7 +37,8 @@ impl<C: Cluster> Job<C> {
         pages: mpsc::Sender<Bytes>,
         stop: impl Future<Output = ()>,
     ) -> Result<Exported, BackupError> {
-        let id = format!("export-{:016x}", self.cluster.seed());
+        target.check_readable(range)?;
+        let id = format!("{EXPORT_ID}{:016x}", self.cluster.seed());
         let has_versions = target.kind == Kind::Txn;
         let read = async {
             if !has_versions {

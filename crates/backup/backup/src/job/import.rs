@@ -5,6 +5,7 @@
 //! | many | tables | tables, behind a fence |
 //! | few, or a replica does not answer | the leader's log | ordinary transactions |
 //! | met by a running transaction | | ordinary transactions |
+//! | of a user who may not restore | ordinary puts | ordinary transactions |
 //!
 //! Every way overwrites, so rows may be written again.
 
@@ -13,7 +14,7 @@ use std::sync::atomic::Ordering;
 
 use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
-use client::{ClientError, Db, TxnOptions};
+use client::{ClientError, Db, Pair, TxnOptions};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::pontoonpb::work_request::Task;
@@ -25,8 +26,8 @@ use super::calls::{Failure, Located, Tries};
 use super::load::{SMALLEST_TABLE, STAGINGS_MAX};
 use super::target::Target;
 use super::{Cluster, Job, RELAYED_MAX, plan};
-use crate::BackupError;
 use crate::format::{Kind, Rows, Span, Sum};
+use crate::{BackupError, for_all};
 
 /// Bytes of rows in one transaction, which then commits in one phase.
 const TXN_BYTES: usize = 128 << 10;
@@ -34,11 +35,21 @@ const TXN_BYTES: usize = 128 << 10;
 /// After so many conflicts in a row a transaction locks its keys first.
 const OPTIMISTIC_TRIES: usize = 3;
 
+/// Puts of rows with an expiry time that are under way at once.
+const PUTS_MAX: usize = 64;
+
 /// The state of a run that all pages share.
 struct Run<'a, C> {
     job: &'a Job<C>,
     target: &'a Target,
     db: Db<Arc<C>>,
+}
+
+/// One call that writes raw rows.
+enum Put {
+    Lasting(Vec<Pair>),
+    /// With the expiry time in seconds since 1970.
+    Expiring(Pair, u64),
 }
 
 impl<C: Cluster> Job<C> {
@@ -61,7 +72,9 @@ impl<C: Cluster> Job<C> {
             );
         }
         let borders = borders.iter().map(|key| target.kind.region_key(self.api, key)).collect();
-        self.split_at(&plan::borders(borders, self.api != ApiVersion::V1Ttl)).await;
+        if self.permissions.is_none() {
+            self.split_at(&plan::borders(borders, self.api != ApiVersion::V1Ttl)).await;
+        }
         let db = self.client_of(target.keyspace.is_some());
         let run = Run { job: self, target, db: db.in_keyspace(target.keyspace.unwrap_or(0)) };
         let pages = stream::poll_fn(|context| pages.poll_recv(context)).map(Ok);
@@ -73,6 +86,12 @@ impl<C: Cluster> Job<C> {
 
 impl<C: Cluster> Run<'_, C> {
     async fn write_page(&self, mut rows: Rows) -> Result<(), BackupError> {
+        if self.job.permissions.is_some() {
+            return match self.target.kind {
+                Kind::Txn => self.commit_all(rows).await,
+                _ => self.put_all(rows).await,
+            };
+        }
         let end = rows.iter().last().map(|row| [row.key, &[0]].concat()).unwrap_or_default();
         let (end, mut tries) = (Bytes::from(end), self.job.tries());
         while let Some(start) = rows.first_key() {
@@ -147,6 +166,45 @@ impl<C: Cluster> Run<'_, C> {
     /// Counts the rows as the store has counted them.
     fn count(&self, answer: &WorkResponse) {
         self.job.progress.add(Sum::from_wire(answer.lasting));
+    }
+
+    /// Writes raw rows as any client does.
+    async fn put_all(&self, mut rows: Rows) -> Result<(), BackupError> {
+        while !rows.bytes().is_empty() {
+            let some = rows.take_front(TXN_BYTES);
+            let (mut lasting, mut puts) = (Vec::new(), Vec::new());
+            for row in some.iter() {
+                let key = some.bytes().slice_ref(&row.key[self.target.prefix().len()..]);
+                let pair = Pair { key, value: some.bytes().slice_ref(row.value) };
+                match row.expiry_s {
+                    0 => lasting.push(pair),
+                    expiry_s => puts.push(Put::Expiring(pair, expiry_s)),
+                }
+            }
+            puts.push(Put::Lasting(lasting));
+            for_all(PUTS_MAX, puts, |put| Box::pin(self.put(put))).await?;
+            self.job.progress.add(some.tally(0).whole());
+        }
+        Ok(())
+    }
+
+    async fn put(&self, put: Put) -> Result<(), BackupError> {
+        let (raw, mut tries) = (self.db.raw(), self.job.tries());
+        loop {
+            let outcome = match &put {
+                Put::Lasting(pairs) => raw.batch_put(pairs).await,
+                Put::Expiring(Pair { key, value }, expiry_s) => {
+                    let ttl_s = expiry_s.saturating_sub(self.job.runtime.unix_seconds());
+                    raw.put(key, value.clone(), ttl_s.max(1)).await
+                }
+            };
+            match outcome {
+                Err(error) if error.is_undetermined() => {
+                    self.job.after(error.into(), &mut tries).await?;
+                }
+                outcome => return outcome.map_err(|error| BackupError(error.to_string())),
+            }
+        }
     }
 
     /// Writes the rows by transactions, which shrink while they conflict.

@@ -11,6 +11,7 @@
 //! | `replay` | a restore of a point in time |
 //! | `state` | the cluster's state, both ways |
 //! | `import`, `export`, `target` | rows from and for a user's file |
+//! | `permissions` | the keys of a user who imports or exports without a ready-made role |
 
 mod calls;
 mod check;
@@ -20,6 +21,7 @@ pub mod list;
 mod load;
 mod lock;
 mod old_stores;
+mod permissions;
 mod plan;
 mod progress;
 mod read;
@@ -44,8 +46,9 @@ use tokio::sync::Semaphore;
 use txn::ApiVersion;
 
 pub use self::check::Verified;
-pub use self::export::Exported;
+pub use self::export::{EXPORT_ID, Exported};
 pub use self::list::{Found, list};
+pub use self::permissions::Permissions;
 pub use self::progress::Progress;
 pub use self::replay::Point;
 pub use self::restore::{RestoreOrder, Restored};
@@ -134,6 +137,8 @@ pub struct Job<C> {
     progress: Arc<Progress>,
     api: ApiVersion,
     description: wire::Description,
+    /// `None` if the user may restore.
+    permissions: Option<Permissions>,
     /// The stores that cannot use the storage, and when they said so last.
     blind: Mutex<BTreeMap<u64, Instant>>,
     /// Why the last of them could not.
@@ -160,13 +165,38 @@ impl<C: Cluster> Job<C> {
         options: JobOptions,
         progress: Arc<Progress>,
     ) -> Result<Self, BackupError> {
-        let mut job = Self {
+        let job = Self::new(cluster, runtime, options, progress);
+        let answer = job.control(Task::Describe(wire::Describe {})).await?;
+        job.described(answer)
+    }
+
+    /// The same for an import or an export, which needs only permissions on its keys. Such a user
+    /// gets a description beside the refusal that ends every other job.
+    pub async fn begin_transfer(
+        cluster: Arc<C>,
+        runtime: Runtime,
+        options: JobOptions,
+        progress: Arc<Progress>,
+    ) -> Result<Self, BackupError> {
+        let job = Self::new(cluster, runtime, options, progress);
+        let answer = job.answer_to(Task::Describe(wire::Describe {})).await?;
+        if answer.description.is_none() { fail(answer.refusal) } else { job.described(answer) }
+    }
+
+    fn new(
+        cluster: Arc<C>,
+        runtime: Runtime,
+        options: JobOptions,
+        progress: Arc<Progress>,
+    ) -> Self {
+        Self {
             cluster,
             runtime,
             options,
             progress,
             api: ApiVersion::V1,
             description: wire::Description::default(),
+            permissions: None,
             blind: Mutex::default(),
             blindness: Mutex::default(),
             able: Mutex::default(),
@@ -174,13 +204,14 @@ impl<C: Cluster> Job<C> {
             relay: Semaphore::new(RELAYED_MAX),
             numbers: AtomicU64::new(1),
             notices: Mutex::default(),
-        };
-        let answer = job.control(Task::Describe(wire::Describe {})).await?;
-        job.description = answer.description.unwrap_or_default();
-        let api = u8::try_from(job.description.api_version).ok().and_then(ApiVersion::from_number);
-        job.api =
-            api.ok_or_else(|| BackupError("the cluster serves an unknown API version".into()))?;
-        Ok(job)
+        }
+    }
+
+    fn described(self, answer: ControlResponse) -> Result<Self, BackupError> {
+        let description = answer.description.unwrap_or_default();
+        let api = u8::try_from(description.api_version).ok().and_then(ApiVersion::from_number);
+        let Some(api) = api else { return fail("the cluster serves an unknown API version") };
+        Ok(Self { api, description, permissions: Permissions::from_rows(&answer.rows), ..self })
     }
 
     /// Tasks at a time: enough for each store. Under a limit, the pages of about one second.
@@ -263,9 +294,10 @@ impl<C: Cluster> Job<C> {
             return fail("--keyspace needs a cluster that was founded with --api-version 2");
         }
         let hint = "`pontoon ctl keyspaces` lists and creates them";
+        let usable = if self.permissions.is_some() { " that the user may use" } else { "" };
         let found = self.description.keyspaces.iter().find(|keyspace| keyspace.name == name);
         found.map_or_else(
-            || fail(format!("the cluster has no keyspace {name:?}: {hint}")),
+            || fail(format!("the cluster has no keyspace {name:?}{usable}: {hint}")),
             |it| Ok(it.id),
         )
     }

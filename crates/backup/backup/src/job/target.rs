@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use base::{KeyRange, codec, limits};
+use base::{KeyRange, Readable, codec, limits};
 use bytes::Bytes;
 use txn::ApiVersion;
 
 use super::read::Wanted;
-use super::{Cluster, Job};
+use super::{Cluster, Job, Permissions};
 use crate::format::{Kind, Span, keyspace_prefix};
 use crate::{BackupError, fail};
 
@@ -24,12 +24,13 @@ pub struct Target {
     is_named: bool,
     api: ApiVersion,
     prefix: Bytes,
+    permissions: Option<Permissions>,
 }
 
 impl Target {
     fn new(api: ApiVersion, kind: Kind, keyspace: Option<u32>) -> Self {
         let prefix = keyspace.map(|id| keyspace_prefix(kind, id)).unwrap_or_default();
-        Self { kind, keyspace, is_named: false, api, prefix }
+        Self { kind, keyspace, is_named: false, api, prefix, permissions: None }
     }
 
     /// The bytes before each user's key in the rows of imports and exports.
@@ -46,6 +47,11 @@ impl Target {
                 "the key takes {stored} bytes when stored, and the limit is 8 KiB"
             ));
         }
+        let denies = |it: &Permissions| !it.may_write(&[&self.prefix[..], key].concat());
+        if self.permissions.as_ref().is_some_and(denies) {
+            let (key, place) = (Readable::new(key), self.implied_keyspace());
+            return Err(format!("permission denied: the user may not write \"{key}\"{place}"));
+        }
         match stored + value.len() {
             size if size > limits::RAFT_ENTRY_SIZE_MAX => {
                 Err(format!("the row has {size} bytes, and the limit is 8 MiB"))
@@ -61,6 +67,23 @@ impl Target {
         }
     }
 
+    /// Refuses a range that the user may read only in part, which would pass for the whole.
+    pub(super) fn check_readable(&self, range: &KeyRange) -> Result<(), BackupError> {
+        let span = self.span(range.clone());
+        if self.permissions.as_ref().is_none_or(|it| it.readable(&span).contains(&span)) {
+            return Ok(());
+        }
+        fail(format!(
+            "permission denied: the user may not read all of these keys{}: select the user's own \
+             with --prefix or --keyspace",
+            self.implied_keyspace()
+        ))
+    }
+
+    fn implied_keyspace(&self) -> &'static str {
+        if self.keyspace.is_some() && !self.is_named { " in the keyspace DEFAULT" } else { "" }
+    }
+
     /// The cluster's keys for a range of the user's keys.
     pub(super) fn span(&self, range: KeyRange) -> Span {
         Span::new(self.kind, range).behind(&self.prefix)
@@ -72,14 +95,14 @@ impl<C: Cluster> Job<C> {
     pub fn target(&self, kind: Kind, keyspace: Option<&str>) -> Result<Target, BackupError> {
         if kind == Kind::Txn && self.api == ApiVersion::V1Ttl {
             return fail(
-                "a cluster of API version 1ttl has no transactions: leave --txn out, or use a \
+                "a cluster of API version 1ttl has no transactions: use --raw, or a \
                  cluster that was founded with --api-version 2",
             );
         }
         let named = keyspace.map(|name| self.keyspace_id(name)).transpose()?;
         let target =
             Target::new(self.api, kind, named.or((self.api == ApiVersion::V2).then_some(0)));
-        Ok(Target { is_named: named.is_some(), ..target })
+        Ok(Target { is_named: named.is_some(), permissions: self.permissions.clone(), ..target })
     }
 
     /// Whether a short look finds rows of the other kind in the target's keyspace.
@@ -118,11 +141,15 @@ impl<C: Cluster> Job<C> {
         notices
     }
 
-    /// `None` if a short look cannot tell.
+    /// `None` if a short look cannot tell. Keys that the user may not read do not count.
     async fn has_rows(&self, spans: &[Span]) -> Option<bool> {
+        let spans: Vec<Span> = match &self.permissions {
+            Some(permissions) => spans.iter().flat_map(|it| permissions.readable(it)).collect(),
+            None => spans.to_vec(),
+        };
         let look = async {
             let (ts, mut pages) = (self.timestamp().await.ok()?, 0);
-            for span in spans {
+            for span in &spans {
                 let mut walk = self.walk(span, ts, Wanted::Sums(0));
                 while let Some((_, page)) = walk.page().await.ok()? {
                     if page.tally.first_key.is_some() {

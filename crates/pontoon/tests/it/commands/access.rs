@@ -1,5 +1,7 @@
 //! Users and roles as an administrator makes them, and the tools with a login.
 
+mod teams;
+
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -74,7 +76,7 @@ fn the_tools_work_within_a_role_and_name_what_it_lacks() {
         ("", "ctl health", "the call names no user"),
         ("nobody", "ctl stores", r#"the password of user "nobody" is wrong"#),
         ("root", "ctl users add ann --role monitor", r#"there is no role "monitor""#),
-        ("shop", "import /dev/null", "needs the role pontoon:restore"),
+        ("looker", "import /dev/null", "needs the role pontoon:restore"),
         ("root", "ctl roles grant pontoon:monitor read --all", "is ready-made"),
         ("root", "ctl roles grant shop read --prefix \"\"", "a key is empty"),
         ("root", "ctl roles grant shop read --prefix=", "a key is empty"),
@@ -85,7 +87,9 @@ fn the_tools_work_within_a_role_and_name_what_it_lacks() {
         let error = run(&node, user, line).expect_err(line);
         assert!(error.contains(said) && error.lines().count() == 1, "{user}: {line}: {error}");
     }
-    let export = run(&node, "shop", "export").expect_err("an export holds back garbage collection");
+    let export = run(&node, "shop", "export").expect_err("all keys are more than its own");
+    assert!(export.contains("may not read all of these keys"), "{export}");
+    let export = run(&node, "looker", "export").expect_err("the role reads no keys");
     assert!(export.contains("needs the role pontoon:backup"), "{export}");
     let roles = run(&node, "root", "ctl roles").expect("root may");
     assert!(

@@ -267,6 +267,7 @@ impl backups_server::Backups for BackupService {
             notice = credentials::prefer_own_credentials(&self.link, schedule).await.or(notice);
         }
         let mut answer = control::answer(self.link.host(), request).await?;
+        authorization::restrict_description(&extensions, &mut answer);
         if is_look && let Ok(Some(schedule)) = self.link.host().read(|it| it.backup_schedule()) {
             answer.notices.extend(credentials::warn_of_expiry(&schedule));
         }

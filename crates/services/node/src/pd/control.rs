@@ -10,6 +10,7 @@ use proto::pontoonpb::control_request::Task;
 use proto::pontoonpb::{Adopt, ControlRequest, ControlResponse, Description, Schedule};
 use tonic::Status;
 
+use crate::pd::holds;
 use crate::pd::host::{HostError, LogStatuses, NotPlacementLeader, PlacementHost};
 use crate::pd::link::header;
 use crate::pd::split::split;
@@ -40,7 +41,10 @@ async fn run(host: &PlacementHost, task: Task) -> Result<ControlResponse, HostEr
     let mut answer = ControlResponse::default();
     match task {
         Task::Describe(_) => answer.description = Some(describe(host)?),
-        Task::Hold(hold) => answer = host.write(|placement| placement.hold(&hold, time_ms)).await?,
+        Task::Hold(hold) => {
+            let header = header(host.cluster_id());
+            answer = host.write(|placement| holds::plan(placement, header, hold, time_ms)).await?;
+        }
         Task::LookAtHold(name) => {
             answer.hold_ends_ms = host.read(|placement| placement.hold_ends_ms(&name, time_ms))?;
             answer.timestamp = host.read(|it| it.held(&name, time_ms))?.unwrap_or_default().0;
