@@ -6,13 +6,15 @@ use base::KeyRange;
 use encoding_rs::Encoding;
 
 use super::form::Form;
+use super::template::Template;
 use crate::shell::{prefix_range, read_key};
 use crate::{CommandError, TlsArgs};
 
 const IMPORT_EXAMPLES: &str = "\
 Examples:
-  pontoon import users.csv                  a file with the header key,value
-  pontoon import --txn users.jsonl.gz       as keys of transactions
+  pontoon import users.csv --key 'user:{id}'  any table: each row becomes a JSON document
+  pontoon import pairs.csv                    a file with the header key,value
+  pontoon import --txn pairs.jsonl.gz         as keys of transactions
   pontoon import --key-column id --value-column name people.tsv
   pontoon export --addr db-1:2379 | pontoon import -
 
@@ -57,10 +59,14 @@ pub(super) enum Null {
 
 /// Flags of `pontoon import`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = IMPORT_EXAMPLES)]
+#[command(after_help = IMPORT_EXAMPLES, mut_arg("cert-key", as_key_path))]
 pub struct ImportArgs {
     /// CSV, TSV or JSON lines, plain or gzip [default: -, standard input]
     pub(super) file: Option<PathBuf>,
+    /// Store each row as JSON under a key such as 'user:{id}', with columns in braces; the keys are
+    /// transactional unless --raw is given. Also takes the private key file of --cert
+    #[arg(long, value_name = "TEMPLATE|FILE")]
+    pub(super) key: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) layout: Layout,
     /// Character set of the file, such as windows-1252 [default: UTF-8 or UTF-16]
@@ -76,18 +82,26 @@ pub struct ImportArgs {
     pub(super) shared: Shared,
 }
 
+/// Frees the name `--key`, which has two meanings in an import.
+fn as_key_path(private_key: clap::Arg) -> clap::Arg {
+    private_key.alias(None).long("key-path")
+}
+
 /// Where keys and values stand in an imported file.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Layout {
+    /// From `--key`.
+    #[arg(skip)]
+    pub(super) template: Option<Template>,
     /// Format of the file [default: found from its content]
     #[arg(long, ignore_case = true)]
     pub(super) format: Option<Format>,
-    /// Column or JSON field of the keys
-    #[arg(long, value_name = "NAME", default_value = "key")]
-    pub(super) key_column: String,
-    /// Column or JSON field of the values
-    #[arg(long, value_name = "NAME", default_value = "value")]
-    pub(super) value_column: String,
+    /// Column or JSON field of the keys [default: key]
+    #[arg(long, value_name = "NAME")]
+    pub(super) key_column: Option<String>,
+    /// Column or JSON field of the values [default: value]
+    #[arg(long, value_name = "NAME")]
+    pub(super) value_column: Option<String>,
     /// The file has no header: each line has a key and a value
     #[arg(long, conflicts_with_all = ["key_column", "value_column"])]
     pub(super) no_header: bool,
@@ -109,6 +123,16 @@ pub(super) struct Layout {
     /// Raw keys expire at the time in the column `expires`
     #[arg(long, conflicts_with = "txn")]
     pub(super) expiry: bool,
+}
+
+impl Layout {
+    pub(super) fn key_column(&self) -> &str {
+        self.key_column.as_deref().unwrap_or("key")
+    }
+
+    pub(super) fn value_column(&self) -> &str {
+        self.value_column.as_deref().unwrap_or("value")
+    }
 }
 
 /// Flags of `pontoon export`.
@@ -139,7 +163,7 @@ pub(super) struct Shared {
     /// The keys of transactions, in place of raw keys
     #[arg(long)]
     pub(super) txn: bool,
-    /// Raw keys, which is the default
+    /// Raw keys, which is the default except for an import with a --key template
     #[arg(long, conflicts_with = "txn")]
     pub(super) raw: bool,
     /// Keyspace of the rows, in API version 2 [default: DEFAULT]

@@ -14,17 +14,22 @@ use base::KeyRange;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use super::duplicates::Duplicates;
 use super::flags::{Format, ImportArgs, named};
 use super::form::Form;
 use super::lines::Lines;
 use super::read::{self, Record, excerpt};
 use super::sort::{Merge, Sorter};
-use super::{Session, bar, count_of, tell};
+use super::{Session, bar, count_of, key_flag, tell};
 use crate::backup::interruption;
 use crate::{CommandError, say};
 
+const NONE_FITS: &str = "warning: every row is filtered out: --prefix, --from-key and --to-key \
+                         select rows and change no key; --key 'user:{id}' builds keys from columns";
+
 /// Imports a file.
 pub fn import(args: &ImportArgs) -> Result<(), CommandError> {
+    let args = &key_flag::resolve(args).map_err(CommandError::new)?;
     let range = args.shared.range()?;
     let path = named(args.file.as_deref());
     let name = path.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
@@ -104,7 +109,8 @@ impl Intake<'_> {
         let counts =
             [(self.outside, "outside of the range"), (self.expired, "expired, and left out")];
         let counts = counts.into_iter().filter(|(rows, _)| *rows > 0);
-        counts.map(|(rows, what)| format!("{what}: {}", count_of(rows)))
+        let none_fits = (self.rows > 0 && self.outside == self.rows).then(|| NONE_FITS.to_owned());
+        counts.map(|(rows, what)| format!("{what}: {}", count_of(rows))).chain(none_fits)
     }
 }
 
@@ -142,13 +148,24 @@ fn check(
     // JSON lines have no header, so an export without rows is an empty file.
     let format = args.layout.format.or(args.file.as_deref().and_then(Format::of_name));
     let may_be_empty = format == Some(Format::Jsonl) || args.layout.no_header;
-    let mut sink =
-        |record: &Record<'_>| intake.take(record, |row| sorter.push(row).map_err(unsorted));
+    let template = args.layout.template.as_ref();
+    let mut keys = template.map(|_| Duplicates::new(folder.clone(), args.shared.page_bytes() / 4));
+    let mut sink = |record: &Record<'_>| {
+        intake.take(record, |row| {
+            if let Some(keys) = &mut keys {
+                keys.push(record.key, record.line).map_err(unsorted)?;
+            }
+            sorter.push(row).map_err(unsorted)
+        })
+    };
     let lines = Lines::open(input, args.encoding);
     let notices = lines.and_then(|lines| read::read(lines, &args.layout, may_be_empty, &mut sink));
     let mut notices = notices.map_err(|bad| bad.to_string())?;
     if let Some(expected) = args.rows.filter(|expected| *expected != intake.rows) {
         return Err(format!("the file has {}, and --rows says {expected}", count_of(intake.rows)));
+    }
+    if let Some(duplicate) = keys.map_or(Ok(None), Duplicates::find).map_err(unsorted)? {
+        return Err(duplicate);
     }
     notices.extend(intake.notices());
     let (merge, borders) = sorter.finish().map_err(unsorted)?;

@@ -10,18 +10,21 @@
 //!
 //! Invariants:
 //! 1. An import writes nothing before it has read and checked the whole file.
-//! 2. Of rows with one key, the last is written.
+//! 2. Of rows with one key, the last is written. With a `template`, `duplicates` are refused.
 //! 3. A failed export leaves no file, or a stream whose last line an import refuses.
 
 mod cells;
+mod duplicates;
 mod export;
 mod flags;
 mod form;
 mod import;
+mod key_flag;
 mod lines;
 mod output;
 mod read;
 pub(crate) mod sort;
+mod template;
 mod write;
 
 use std::sync::Arc;
@@ -62,7 +65,7 @@ impl Session {
         let options =
             JobOptions { patience, page_bytes: flags.page_bytes() as u64, ..JobOptions::default() };
         let (runtime, progress) = (Runtime::tokio(Clock::start()), Arc::new(Progress::default()));
-        let job = Job::begin(cluster.clone(), runtime, options, progress.clone()).await?;
+        let job = Job::begin_transfer(cluster.clone(), runtime, options, progress.clone()).await?;
         let kind = if flags.txn { Kind::Txn } else { Kind::Raw };
         let target = job.target(kind, flags.keyspace.as_deref())?;
         if let Some(name) = &flags.keyspace {

@@ -2,6 +2,7 @@
 //! at the first bad row. Has the warnings and refusals about nulls, blanks around cells, and
 //! truncated files.
 
+mod documents;
 #[cfg(test)]
 mod tests;
 mod tsv;
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 
+use self::documents::{Columns, HeaderSearch};
 use self::tsv::Evidence;
 use super::cells::{Cells, Dialect, NULL};
 use super::flags::{Format, Layout, Null};
@@ -37,6 +39,8 @@ const SPANS_ROWS: &str = "quotes make one cell of lines that look like rows: giv
 /// A row as the file writes it.
 #[derive(Debug)]
 pub(super) struct Record<'a> {
+    /// Where the row begins.
+    pub(super) line: u64,
     pub(super) key: &'a str,
     pub(super) value: &'a str,
     /// Empty: never.
@@ -115,7 +119,12 @@ fn read_json(
 ) -> Result<Vec<String>, BadLine> {
     let mut unused = BTreeSet::new();
     loop {
-        read_object(lines.line(), layout, &mut unused, rows).map_err(|why| lines.bad(why))?;
+        let (line, number) = (lines.line(), lines.number());
+        let taken = match &layout.template {
+            Some(template) => documents::read_object(line, number, template, layout.expiry, rows),
+            None => read_object(line, number, layout, &mut unused, rows),
+        };
+        taken.map_err(|why| lines.bad(why))?;
         if !lines.advance_to_text()? {
             return Ok(Vec::from_iter(left_out("fields", &unused)));
         }
@@ -124,6 +133,7 @@ fn read_json(
 
 fn read_object(
     line: &str,
+    number: u64,
     layout: &Layout,
     unused: &mut BTreeSet<String>,
     rows: &mut Rows<'_>,
@@ -144,14 +154,14 @@ fn read_object(
             .map(json_text)
             .transpose()
     };
-    let key = needed(&layout.key_column, "--key-column")?.ok_or("the key is null")?;
-    let value = needed(&layout.value_column, "--value-column")?;
+    let key = needed(layout.key_column(), "--key-column")?.ok_or("the key is null")?;
+    let value = needed(layout.value_column(), "--value-column")?;
     if unused.len() < NAMED_MAX {
         unused.extend(fields.into_keys());
     }
     let (is_null, value, expires) =
         (value.is_none(), value.unwrap_or_default(), expires.unwrap_or_default());
-    rows.take(&Record { key: &key, value: &value, expires: &expires }, is_null)
+    rows.take(&Record { line: number, key: &key, value: &value, expires: &expires }, is_null)
 }
 
 /// The characters of a string. Numbers, objects and arrays stay JSON, as written.
@@ -209,6 +219,8 @@ struct Table {
     /// The present line is the header, and not the first row.
     has_header: bool,
     notices: Vec<String>,
+    /// Set if whole rows are stored.
+    documents: Option<Columns>,
 }
 
 impl Table {
@@ -233,9 +245,13 @@ impl Table {
             return Self::for_first_row(tables, lines.line()).map_err(|why| lines.bad(why));
         }
         let (first, title) = (lines.number(), excerpt(lines.line()));
+        let mut search = layout.template.as_ref().map(|it| HeaderSearch::new(it, layout.expiry));
         loop {
             for dialect in separators.iter().map(dialect) {
-                let found = Self::of_header(lines.line(), dialect, layout);
+                let found = match &mut search {
+                    Some(search) => search.try_line(lines.line(), lines.number(), dialect),
+                    None => Self::of_header(lines.line(), dialect, layout),
+                };
                 let Some(mut table) = found.map_err(|why| lines.bad(why))? else { continue };
                 if lines.number() > first {
                     let line = lines.number();
@@ -251,7 +267,11 @@ impl Table {
             if lines.number() >= first + TITLE_LINES_MAX
                 || !(lines.advance_to_text()? && lines.enter_fence()?)
             {
-                return Err(BadLine::new(first, no_header(&title, layout)));
+                return Err(match search.map(|search| search.likeliest) {
+                    Some(Some((_, line, why))) => BadLine::new(line, why),
+                    Some(None) => BadLine::new(first, format!("{title} is no header")),
+                    None => BadLine::new(first, no_header(&title, layout)),
+                });
             }
         }
     }
@@ -260,7 +280,7 @@ impl Table {
     fn for_first_row(mut tables: Vec<Self>, line: &str) -> Result<Self, String> {
         let fits = |table: &&Self| {
             let mut cells = Cells::default();
-            cells.take(line, table.dialect) == Ok(true) && table.record(&cells).is_ok()
+            cells.take(line, table.dialect) == Ok(true) && table.record(&cells, 0).is_ok()
         };
         let of = |table: &Self| table.dialect.separator;
         let separator = match tables.iter().filter(fits).map(of).collect::<Vec<_>>()[..] {
@@ -285,36 +305,30 @@ impl Table {
             has_apostrophes: false,
             has_header: false,
             notices: Vec::new(),
+            documents: None,
         }
     }
 
     /// `None`: the line is no header in this dialect.
     fn of_header(line: &str, dialect: Dialect, layout: &Layout) -> Result<Option<Self>, String> {
-        let (mut cells, mut exact) = (Cells::default(), Cells::default());
-        if cells.take(line, Dialect { is_padded: true, ..dialect }) != Ok(true) {
-            return Ok(None);
-        }
+        let Some((cells, dialect)) = header_cells(line, dialect) else { return Ok(None) };
         let name = |cell: &str| cell.trim().trim_start_matches(APOSTROPHE).to_lowercase();
         let mut names: Vec<String> = cells.iter().map(name).collect();
         let width = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-        let wanted = [&layout.key_column[..], &layout.value_column, EXPIRES].map(name);
+        let wanted = [layout.key_column(), layout.value_column(), EXPIRES].map(name);
         let [Some(key), Some(value), expires] =
             wanted.each_ref().map(|wanted| names.iter().position(|name| name == wanted))
         else {
             return Ok(None);
         };
-        let expires = expires.filter(|_| layout.expiry);
-        if layout.expiry && expires.is_none() {
-            return Err(format!("--expiry needs a column '{EXPIRES}' in the header"));
-        }
+        let expires = expiry_column(expires, layout.expiry)?;
         [key, value].into_iter().chain(expires).for_each(|used| names[used].clear());
         let unused: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
         if let Some(twice) = wanted[..2].iter().find(|name| unused.contains(*name)) {
             return Err(format!("the header has two columns '{twice}'"));
         }
-        let is_padded = exact.take(line, dialect) != Ok(true) || !exact.iter().eq(cells.iter());
         Ok(Some(Self {
-            dialect: Dialect { is_padded, ..dialect },
+            dialect,
             key,
             value,
             expires,
@@ -322,6 +336,7 @@ impl Table {
             has_apostrophes: cells.get(key).starts_with(APOSTROPHE),
             has_header: true,
             notices: Vec::from_iter(left_out("columns", &unused)),
+            documents: None,
         }))
     }
 
@@ -354,14 +369,11 @@ impl Table {
                 if let Some(why) = doubt.transpose().map_err(bad)?.flatten() {
                     doubts.note(first, why);
                 }
-                let record = self.record(&cells).map_err(bad)?;
+                let record = self.record(&cells, first).map_err(bad)?;
                 let is_null = self.has_null(&cells, layout);
-                if record.value == NULL
-                    && !cells.is_quoted(self.value)
-                    && !layout.escapes
-                    && !is_null
+                if let Some(why) = self.null_as_text(&cells).filter(|_| !layout.escapes && !is_null)
                 {
-                    doubts.note(first, "\\N is kept as text: --null takes it for null");
+                    doubts.note(first, why);
                 }
                 if !lines.line().ends_with(['\n', '\r', '"']) {
                     let is_short = rows >= ROWS_TO_COMPARE && record.value.len() < shortest;
@@ -377,12 +389,34 @@ impl Table {
                     doubts.note(first, SPANS_ROWS);
                 }
                 (rows, shortest) = (rows + 1, shortest.min(record.value.len()));
-                out.take(&record, is_null).map_err(bad)?;
+                self.hand_on(&record, &cells, is_null, out).map_err(bad)?;
             }
             has_line = lines.advance()?;
         }
         let told = doubts.0.iter().map(|(line, why)| format!("line {line}: {why}"));
         Ok(self.notices.into_iter().chain(told).collect())
+    }
+
+    fn hand_on(
+        &self,
+        record: &Record<'_>,
+        cells: &Cells,
+        is_null: bool,
+        out: &mut Rows<'_>,
+    ) -> Result<(), String> {
+        let Some(columns) = &self.documents else { return out.take(record, is_null) };
+        let (key, value) = columns.render(self, cells)?;
+        out.take(&Record { key: &key, value: &value, ..*record }, false)
+    }
+
+    /// The notice for a stored cell that a database may have meant as null.
+    fn null_as_text(&self, cells: &Cells) -> Option<&'static str> {
+        let is_like_null = |at| self.cell(cells, at) == NULL && !cells.is_quoted(at);
+        if self.documents.is_some() {
+            let has_any = (0..self.width).any(is_like_null);
+            return has_any.then_some("\\N is kept as text: --escapes takes it for null");
+        }
+        is_like_null(self.value).then_some("\\N is kept as text: --null takes it for null")
     }
 
     /// In CSV, databases write null as a cell without quotes.
@@ -393,7 +427,8 @@ impl Table {
     }
 
     fn uses(&self, column: usize) -> bool {
-        [Some(self.key), Some(self.value), self.expires].contains(&Some(column))
+        self.documents.is_some()
+            || [Some(self.key), Some(self.value), self.expires].contains(&Some(column))
     }
 
     /// Takes the row that begins in the present line. Returns whether quotes make it go on through
@@ -416,7 +451,7 @@ impl Table {
         names.map(|name| name.trim_matches('"').to_lowercase()).eq(["key", "value"])
     }
 
-    fn record<'a>(&self, cells: &'a Cells) -> Result<Record<'a>, String> {
+    fn record<'a>(&self, cells: &'a Cells, line: u64) -> Result<Record<'a>, String> {
         let (count, width) = (cells.count(), self.width);
         if count < width {
             return Err(format!("the row has {count} of {width} cells: is it cut off?"));
@@ -426,17 +461,35 @@ impl Table {
             let remedy = format!("a cell with {separator:?} in it needs double quotes");
             return Err(format!("the row has {count} cells in place of {width}: {remedy}"));
         }
-        let cell = |at| match cells.get(at) {
-            cell if self.has_apostrophes => cell.strip_prefix(APOSTROPHE).unwrap_or(cell),
-            cell => cell,
-        };
-        match cell(self.key) {
-            "" => Err("the row has no key".to_owned()),
-            key => {
-                Ok(Record { key, value: cell(self.value), expires: self.expires.map_or("", cell) })
-            }
+        let cell = |at| self.cell(cells, at);
+        let (key, value, expires) =
+            (cell(self.key), cell(self.value), self.expires.map_or("", cell));
+        // A template names its empty column itself.
+        match key.is_empty() && self.documents.is_none() {
+            true => Err("the row has no key".to_owned()),
+            false => Ok(Record { line, key, value, expires }),
         }
     }
+
+    fn cell<'a>(&self, cells: &'a Cells, at: usize) -> &'a str {
+        let cell = cells.get(at);
+        cell.strip_prefix(APOSTROPHE).filter(|_| self.has_apostrophes).unwrap_or(cell)
+    }
+}
+
+/// The cells of a line that may be the header, and the dialect with that line's padding.
+fn header_cells(line: &str, dialect: Dialect) -> Option<(Cells, Dialect)> {
+    let (mut cells, mut exact) = (Cells::default(), Cells::default());
+    if cells.take(line, Dialect { is_padded: true, ..dialect }) != Ok(true) {
+        return None;
+    }
+    let is_padded = exact.take(line, dialect) != Ok(true) || !exact.iter().eq(cells.iter());
+    Some((cells, Dialect { is_padded, ..dialect }))
+}
+
+fn expiry_column(found: Option<usize>, is_wanted: bool) -> Result<Option<usize>, String> {
+    let missing = || format!("--expiry needs a column '{EXPIRES}' in the header");
+    is_wanted.then(|| found.ok_or_else(missing)).transpose()
 }
 
 /// Some spreadsheets end a file without a line end, so that alone proves no cut.
@@ -450,14 +503,15 @@ fn without_line_end(line: u64, is_short: bool) -> Result<String, String> {
 }
 
 fn no_header(title: &str, layout: &Layout) -> String {
-    let Layout { key_column, value_column, format, .. } = layout;
-    let format = match format {
+    let (key_column, value_column) = (layout.key_column(), layout.value_column());
+    let format = match layout.format {
         Some(Format::Tsv) => "TSV ",
         Some(_) => "CSV ",
         None => "",
     };
     format!(
         "no {format}header has the columns '{key_column}' and '{value_column}'; the file begins \
-         with {title}: give --key-column and --value-column, or --no-header"
+         with {title}: give --key-column and --value-column, or --no-header; --key 'user:{{id}}' \
+         stores whole rows"
     )
 }

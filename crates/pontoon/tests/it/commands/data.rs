@@ -356,3 +356,22 @@ async fn an_export_names_the_keys_that_it_leaves_out() {
     cluster.must("import -", "key,value\nc,3\n");
     assert_eq!(left_out("export"), ["keys in other keyspaces than DEFAULT"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_becomes_documents_under_transactional_keys() {
+    let cluster = Cluster::start(ApiVersion::V2).await;
+    let (import, table) = ("import --key user:{id}", "id;name\r\n007;Zoë\r\n");
+    let many: String = (0..2_000).map(|id| format!("{id};\n")).collect();
+    let error = cluster.refused(import, &format!("{table}{many}19;\n007;\n"));
+    assert!(error.contains("line 2003: duplicate key 'user:19', first in line 22"), "{error}");
+    let (_, warning) = cluster.must(&format!("{import} --prefix other"), table);
+    assert!(warning.contains("every row is filtered out"), "{warning}");
+    assert_eq!(cluster.rows("--txn", 0).await, Model::new());
+
+    let documents = Model::from([("user:007".into(), r#"{"id":"007","name":"Zoë"}"#.into())]);
+    cluster.must(import, table);
+    assert_eq!(cluster.rows("--txn", 0).await, documents);
+    assert_eq!(cluster.rows("--raw", 0).await, Model::new());
+    cluster.must(&format!("{import} --raw"), table);
+    assert_eq!(cluster.rows("--raw", 0).await, documents);
+}

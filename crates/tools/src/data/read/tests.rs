@@ -19,6 +19,7 @@ struct Line {
 /// The rows as `key=value`, then the notices; or the error.
 fn outcome(flags: &str, file: &[u8]) -> Result<(Vec<String>, Vec<String>), String> {
     let Line { args } = Line::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
+    let args = crate::data::key_flag::resolve(&args)?;
     let mut rows = Vec::new();
     let mut sink = |record: &Record<'_>| {
         rows.push(format!("{}={}", record.key, record.value));
@@ -210,5 +211,44 @@ fn a_bad_file_is_refused_with_its_line_and_the_cause() {
     ] {
         let found = outcome(flags, file).expect_err(error);
         assert!(found.starts_with(error), "{found}, not {error}");
+    }
+}
+
+#[test]
+fn tables_as_people_save_them_become_the_same_documents() {
+    let document = r#"{"Name":"Zoë, \"Z\"","ID":"007","note":""}"#;
+    for file in [
+        "Name,ID,note\n\"Zoë, \"\"Z\"\"\",007,\n",
+        "\u{feff}sep=;\r\nUsers;;\r\n\r\nName;ID;note;\r\nZoë, \"Z\";007;;\r\n;;\r\n",
+        "Name\tID\tnote\nZoë, \"Z\"\t007\t",
+        "Name | ID | note\nZoë, \"Z\" | 007 | \n",
+        ";Name;ID;note\n0;Zoë, \"Z\";007;\n",
+        document,
+    ] {
+        let (rows, _) = outcome("--key user:{id}", file.as_bytes()).expect(file);
+        assert_eq!(rows, [format!("user:007={document}")], "{file}");
+    }
+    let rows = |flags, file: &str| outcome(flags, file.as_bytes()).expect(file).0;
+    assert_eq!(rows("--key {a} --escapes", "a\tb\n1\t\\N\n"), [r#"1={"a":"1","b":null}"#]);
+    assert_eq!(rows("--key {b}/{a}", r#"{"b":1.50,"a":"x"}"#), [r#"1.50/x={"b":1.50,"a":"x"}"#]);
+}
+
+#[test]
+fn a_table_that_does_not_fit_the_template_is_refused_with_the_cause() {
+    for (flags, file, cause) in [
+        ("", "Users\nuid;name\n1;a\n", "line 2: --key names 'id', which is not among ['uid', 'n"),
+        ("", "uid,country\n1,ID\n2,NL\n", "line 1: --key names 'id'"),
+        ("", "id,name\n1,a\n,b\n", "line 3: 'id' is empty"),
+        ("", "id,a,a\n1,2,3\n", "two columns 'a'"),
+        ("", "id,name\n1,a,b\n", "line 2: the row has 3 cells"),
+        ("", "{\"id\":1}\n{\"uid\":2}\n", "line 2: --key names 'id'"),
+        ("", "{\"id\":null}\n", "'id' is empty"),
+        ("", "{\"id\":[1]}\n", "'id' must be a string or a number"),
+        ("--value-column value", "", "cannot be used with --value-column"),
+        ("--key {name}", "", "one template"),
+        ("--key id", "", "neither a file nor a template"),
+    ] {
+        let error = outcome(&format!("--key u:{{id}} {flags}"), file.as_bytes()).expect_err(file);
+        assert!(error.contains(cause), "{file}: {error}");
     }
 }
