@@ -60,6 +60,12 @@ pub struct DevArgs {
     /// Speak TLS, with certificates of an authority that is made for it
     #[arg(long)]
     tls: bool,
+    /// Issue a client certificate for this user; may be repeated
+    #[arg(long, value_name = "NAME", requires = "tls", value_parser = tls::user_name)]
+    user: Vec<String>,
+    /// Issue the certificates of --user and exit, as for a cluster that is running
+    #[arg(long, requires = "user")]
+    no_start: bool,
     /// Configuration file (TOML) of all nodes
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -77,12 +83,19 @@ pub fn run(args: &DevArgs) -> Result<(), CommandError> {
         let why = "the nodes cannot be reached there: one address of this machine is needed";
         return Err(CommandError::new(format!("--listen {}: {why}", args.listen)));
     }
+    if args.no_start {
+        tls::issue(&args.data_dir, &args.user)?.iter().for_each(say);
+        return Ok(());
+    }
     std::fs::create_dir_all(&args.data_dir).map_err(|error| at(&args.data_dir, error))?;
     let addresses = addresses(args)?;
     let tls = match args.tls {
         true => Some(Tls::prepare(&args.data_dir, args.listen.ip())?),
         false => args.config.as_deref().and_then(Tls::configured),
     };
+    for (user, flags) in args.user.iter().zip(tls::issue(&args.data_dir, &args.user)?) {
+        complain(format_args!("pontoon dev: user {user:?} connects with {flags}"));
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -1,4 +1,5 @@
 //! The certificates of `pontoon dev --tls`: made at the first start, and used again from then on.
+//! The key of their CA is kept, to issue certificates for users at any time.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -56,6 +57,41 @@ impl Tls {
     }
 }
 
+/// Checks the value of `--user`.
+pub(super) fn user_name(name: &str) -> Result<String, &'static str> {
+    match name.chars().count() {
+        1..=64 => Ok(name.to_owned()),
+        _ => Err("the common name of a certificate has 1 to 64 characters"),
+    }
+}
+
+/// Issues a client certificate for each user, and returns the flags with which each connects.
+pub(super) fn issue(data_dir: &Path, users: &[String]) -> Result<Vec<String>, CommandError> {
+    let folder = std::path::absolute(data_dir.join("tls")).map_err(CommandError::new)?;
+    let for_user = |user: &String| {
+        if !folder.is_dir() {
+            let hint =
+                "--data-dir must name the directory of a cluster that was started with --tls";
+            return Err(CommandError::new(format!("{} does not exist: {hint}", folder.display())));
+        }
+        // A user may be named `node` or `../ca`.
+        let stem = format!("user-{}", escaped(user));
+        let holder = Holder { name: user, hosts: &[], expires: None };
+        let files = Authority::open(&folder).and_then(|it| it.sign_into(&stem, &holder));
+        Ok(flags(&files.map_err(CommandError::new)?).join(" "))
+    };
+    users.iter().map(for_user).collect()
+}
+
+/// Percent-encodes the characters that mean something to a path or a shell.
+fn escaped(user: &str) -> String {
+    let escape = |c: char| match !c.is_ascii() || c.is_alphanumeric() || "-_.@".contains(c) {
+        true => c.to_string(),
+        false => format!("%{:02X}", u32::from(c)),
+    };
+    user.chars().map(escape).collect()
+}
+
 fn open(files: &CertificateFiles) -> Result<Certificates, CertificateError> {
     Certificates::open(files.clone(), Use::Client)
 }
@@ -72,7 +108,9 @@ fn make(folder: &Path, ip: IpAddr) -> Result<(), CertificateError> {
     if !ip.is_loopback() {
         hosts.push(ip.to_string());
     }
-    let authority = Authority::create(folder)?;
+    // The CA file may be what is damaged. If it cannot be removed, its next use says why.
+    let _ = std::fs::remove_file(authority::files(folder, NODE).ca);
+    let authority = Authority::open(folder)?;
     authority.sign(&Holder { name: NODE, hosts: &hosts, expires: None })?;
     authority.sign(&Holder { name: CLIENT, hosts: &[], expires: None })?;
     Ok(())

@@ -97,3 +97,34 @@ fn a_refused_client_certificate_is_one_line_with_the_reason() {
         }
     }
 }
+
+#[test]
+fn a_running_dev_cluster_accepts_a_new_certificate_of_any_user() {
+    let folder = tempfile::tempdir().expect("a folder can be made");
+    let (tls, table) = (folder.path().join("tls"), folder.path().join("users.csv"));
+    std::fs::create_dir(&tls).expect("the folder is there");
+    std::fs::write(&table, "id\n1\n").expect("the folder is there");
+    // As an earlier release left the directory: without the key of its CA.
+    let holder = Holder { name: "node", hosts: &["127.0.0.1".to_owned()], expires: None };
+    let own = Authority::create(&tls).and_then(|it| it.sign(&holder)).expect("written");
+    let node = Node::start(&folder.path().join("node-1"), &flags(&own));
+    let must = |line: String, key: Option<&str>| {
+        let mut command = Command::new(PONTOON);
+        command.args(line.split_whitespace()).env("PONTOON_ADDR", node.address());
+        let output = command.envs(key.map(|key| ("PONTOON_KEY", key))).output().expect("it runs");
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("it prints text")
+    };
+    let issue = format!("dev --tls --no-start --data-dir {} --user", folder.path().display());
+    let [root, team] = ["root", "../ca"].map(|user| must(format!("{issue} {user}"), None));
+    must(format!("ctl users add root --role root --no-password {}", flags(&own).join(" ")), None);
+    for line in ["auth enable", "users add ../ca --no-password --role pontoon:restore"] {
+        must(format!("ctl {line} {root}"), None);
+    }
+
+    // `--key` has both of its meanings, with the file in a flag and then in the environment.
+    let import = format!("import {} --key user:{{id}}", table.display());
+    let (certificates, key) = team.trim().split_once(" --key ").expect("the last flag");
+    assert!(must(format!("{import} {team}"), None).starts_with("1 row imported"));
+    assert!(must(format!("{import} {certificates}"), Some(key)).starts_with("1 row imported"));
+}
