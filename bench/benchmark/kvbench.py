@@ -27,6 +27,7 @@ class Load:
     conns: int | None = None
     streams: int | None = None
     random: bool | None = None
+    json: bool | None = None
     settle: bool | None = None
     tls: Path | None = None
     since: int | None = None

@@ -23,10 +23,27 @@ func template(size int) []byte {
 	return value
 }
 
+const (
+	// A document's number is written behind documentStart.
+	documentStart   = `{"id":"`
+	documentSizeMin = 32
+)
+
+// document is a JSON object of this size. Its many short strings need escapes inside other JSON.
+func document(size int) []byte {
+	text := documentStart + `----------"`
+	for i := 0; size-len(text) > 50; i++ {
+		text += fmt.Sprintf(`,"field%d":"%s"`, i, template(16))
+	}
+	text += `,"note":"`
+	return []byte(text + string(template(size-len(text)-2)) + `"}`)
+}
+
 // worker is one caller: it waits for each answer before it asks again.
 type worker struct {
 	server    server
 	value     []byte
+	numberAt  int
 	latencies []time.Duration
 	errors    int
 	misses    int
@@ -48,7 +65,10 @@ func warm(ctx context.Context, s server, o options) {
 
 // measure runs the load and takes the times around it.
 func measure(ctx context.Context, s server, o options) result {
-	value := template(o.valueSize)
+	value, numberAt := template(o.valueSize), 0
+	if o.json {
+		value, numberAt = document(o.valueSize), len(documentStart)
+	}
 	workers := make([]worker, o.clients)
 	share := o.ops / o.clients
 	var all sync.WaitGroup
@@ -57,6 +77,7 @@ func measure(ctx context.Context, s server, o options) result {
 		workers[i] = worker{
 			server:    s,
 			value:     append([]byte(nil), value...),
+			numberAt:  numberAt,
 			latencies: make([]time.Duration, 0, share),
 		}
 		all.Add(1)
@@ -107,6 +128,10 @@ func (w *worker) call(ctx context.Context, op string, ops, keys, batch int, seed
 			w.ended(begin, w.two(ctx, op, k, other, i))
 			continue
 		}
+		if op == "update" {
+			w.ended(begin, w.update(ctx, k, i))
+			continue
+		}
 		if op == "scan" || op == "rscan" {
 			w.scan(ctx, k, batch, op == "rscan")
 			continue
@@ -125,6 +150,15 @@ func (w *worker) call(ctx context.Context, op string, ops, keys, batch int, seed
 			w.misses++
 		}
 	}
+}
+
+// update reads a key and writes it in one transaction.
+func (w *worker) update(ctx context.Context, key []byte, i int) error {
+	server, ok := w.server.(httpAPI)
+	if !ok {
+		return fmt.Errorf("update needs the kind http or httpsi")
+	}
+	return server.update(ctx, [][]byte{key}, [][]byte{w.numbered(i)})
 }
 
 // two writes two keys in one transaction.
@@ -167,7 +201,7 @@ func (w *worker) timed(ctx context.Context, op string, key []byte, i int) {
 
 // numbered is the value with a number in front, so that no two values in a row are equal.
 func (w *worker) numbered(i int) []byte {
-	copy(w.value, strconv.Itoa(i))
+	copy(w.value[w.numberAt:], strconv.Itoa(i))
 	return w.value
 }
 

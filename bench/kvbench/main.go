@@ -1,9 +1,9 @@
 // Kvbench loads a key-value server through its own unmodified client and says what an operation
 // cost: in time to the caller, and in processor time to the server.
 //
-// It speaks to a TiKV-compatible server through client-go, raw or transactional, and to etcd
-// through etcd's client. The server's processor time is read from its own clock, so that a client that
-// shares the machine with it does not blur the figure.
+// It speaks to a TiKV-compatible server through client-go, raw or transactional, to etcd through
+// etcd's client, and to Pontoon's HTTP API through net/http. The server's processor time is read from
+// its own clock, so that a client that shares the machine with it does not blur the figure.
 package main
 
 import (
@@ -37,15 +37,16 @@ type options struct {
 	deletion  string
 	streams   int
 	random    bool
+	json      bool
 	settle    bool
 	tls       string
 }
 
 func parse() options {
 	var o options
-	flag.StringVar(&o.kind, "kind", "raw", "raw, txn (async commit and 1PC), txnasync, txn2pc or etcd")
+	flag.StringVar(&o.kind, "kind", "raw", "raw, txn (async commit and 1PC), txnasync, txn2pc, http, httpsi (snapshot isolation) or etcd")
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:2379", "placement driver or etcd, comma separated")
-	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), getat, commit, lock, scan, rscan, load (in order), watch, listen, probe, failover or full-disk")
+	flag.StringVar(&o.op, "op", "put", "put, get, mix (half and half), put2, swap (read two, write two), update (read one, write it), getat, commit, lock, scan, rscan, load (in order), watch, hold, listen, probe, failover or full-disk")
 	flag.IntVar(&o.clients, "clients", 16, "callers at once")
 	flag.IntVar(&o.ops, "ops", 100000, "operations in all")
 	flag.IntVar(&o.valueSize, "size", 100, "bytes of a value")
@@ -60,8 +61,9 @@ func parse() options {
 	flag.StringVar(&o.storeAddr, "tikv", "127.0.0.1:20160", "probe: the store's address")
 	flag.StringVar(&o.probeKey, "probekey", "", "probe: read this key; empty: put one")
 	flag.StringVar(&o.deletion, "deletion", "range", "full-disk: range, oldest, scattered or txn")
-	flag.IntVar(&o.streams, "streams", 0, "etcd's watch streams: with watch they hear of each put, else they are idle")
+	flag.IntVar(&o.streams, "streams", 0, "etcd's watch streams: with watch they hear of each put, else they are idle; with hold, HTTP watches")
 	flag.BoolVar(&o.random, "random", false, "load: random bytes in each value, so that nothing compresses")
+	flag.BoolVar(&o.json, "json", false, "values are JSON documents")
 	flag.BoolVar(&o.settle, "settle", false, "count the server's processor time until the server is idle again")
 	flag.StringVar(&o.tls, "tls", "", "raw and etcd: a folder with ca.pem, client.pem and client.key, for TLS")
 	flag.Parse()
@@ -81,7 +83,12 @@ func run(o options) error {
 	if o.clients < 1 || o.ops < o.clients || o.keys < 2 || o.batch < 1 {
 		return fmt.Errorf("at least 1 client, 2 keys, records in a batch, an operation a client")
 	}
+	if o.json && (o.random || o.valueSize < documentSizeMin) {
+		return fmt.Errorf("-json needs a -size of at least %d, and excludes -random", documentSizeMin)
+	}
 	switch o.op {
+	case "hold":
+		return hold(o)
 	case "probe":
 		return probe(o)
 	case "full-disk":
@@ -94,7 +101,7 @@ func run(o options) error {
 		if o.streams < 1 {
 			return fmt.Errorf("watch needs -streams")
 		}
-	case "load", "put", "get", "mix", "put2", "swap", "getat", "commit", "lock", "scan", "rscan":
+	case "load", "put", "get", "mix", "put2", "swap", "update", "getat", "commit", "lock", "scan", "rscan":
 	default:
 		return fmt.Errorf("unknown operation %q", o.op)
 	}

@@ -43,6 +43,8 @@ func open(o options) (server, error) {
 		return raw{client}, err
 	case "txn", "txnasync", "txn2pc":
 		return openTxn(o)
+	case "http", "httpsi":
+		return openHTTP(o)
 	case "etcd":
 		return openEtcd(o)
 	}

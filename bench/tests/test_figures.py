@@ -1,6 +1,8 @@
+import io
 import json
 import tempfile
 import unittest
+from contextlib import redirect_stdout
 from pathlib import Path
 from unittest import mock
 
@@ -8,6 +10,7 @@ from benchmark import kvbench, report
 from benchmark.cluster import BenchResult, Target
 from benchmark.kvbench import Load, Result
 from benchmark.process import BenchmarkError
+from benchmark.scenarios import http
 from benchmark.scenarios.bulk import write_csv
 from benchmark.scenarios.compare import Comparison
 from benchmark.scenarios.cores import Consumer, bottlenecks
@@ -63,6 +66,15 @@ class Statistics(unittest.TestCase):
             for turn in range(2):
                 comparison.run_round(targets, {"get": Load("raw", "get")}, turn)
         self.assertEqual(comparison.results["get"], [[(0, 1), (0, 2)]] * 2)
+
+    def test_alternating_rounds_hold_the_median_ratio_against_its_limit(self) -> None:
+        for limit, verdict in ((2, "within"), (1.9, "ABOVE")):
+            # Both sides draw from one list, so the order of their calls matters.
+            measure = mock.Mock(side_effect=[10, 20, 30, 20, 10, 90])
+            with redirect_stdout(io.StringIO()) as text:
+                http.compare(("base", "other"), measure, measure, 3, limit)
+            self.assertRegex(text.getvalue(), r"base +10 .*\nother +30 ")
+            self.assertIn(f"2.00 (rounds: 1.50 to 9.00); {verdict}", text.getvalue())
 
     def test_the_network_threads_do_not_limit_the_cores(self) -> None:
         busy = {

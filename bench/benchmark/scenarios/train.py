@@ -44,6 +44,9 @@ def _txn(cluster: Cluster) -> None:
         Load("txn", "lock", 24, 12_000),
         Load("txn", "scan", 12, 6000, batch=70),
         Load("txn", "rscan", 12, 6000, batch=70),
+        Load("http", "get", 48, 45_000),
+        Load("http", "put", 48, 24_000),
+        Load("http", "update", 24, 9000, json=True),
     ]
     _run(cluster, "t/accounts/by-number/", size, keys, loads)
     _bulk(cluster, "txn")
