@@ -1,6 +1,6 @@
 //! Errors of client calls, classified by the action they require.
 
-use base::TimeStamp;
+use base::{Readable, TimeStamp};
 use bytes::Bytes;
 
 /// Why a call failed.
@@ -57,8 +57,10 @@ pub enum ClientError {
         what: &'static str,
     },
     /// Somebody else wrote the key after this transaction began: run it again.
-    #[error("write conflict on {}: written at {conflict_commit_ts} by another transaction",
-        key.escape_ascii())]
+    #[error(
+        "write conflict on {}: written at {conflict_commit_ts} by another transaction",
+        Readable::new(key)
+    )]
     Conflict {
         /// The key.
         key: Bytes,
@@ -66,14 +68,14 @@ pub enum ClientError {
         conflict_commit_ts: TimeStamp,
     },
     /// A key that was to be inserted has a value.
-    #[error("{} exists already", key.escape_ascii())]
+    #[error("{} exists already", Readable::new(key))]
     AlreadyExists {
         /// The key.
         key: Bytes,
     },
     /// The key stayed locked by a live transaction for as long as this transaction was willing to
     /// wait.
-    #[error("{} is locked by the transaction that began at {holder}", key.escape_ascii())]
+    #[error("{} is locked by the transaction that began at {holder}", Readable::new(key))]
     Locked {
         /// The key.
         key: Bytes,
@@ -82,7 +84,7 @@ pub enum ClientError {
     },
     /// Waiting for the key would never have ended: those who hold locks wait for this transaction.
     /// Its locks of before are still held: roll it back, and run it again.
-    #[error("deadlock: waiting for {} would close a circle", key.escape_ascii())]
+    #[error("deadlock: waiting for {} would close a circle", Readable::new(key))]
     Deadlock {
         /// The key.
         key: Bytes,

@@ -29,8 +29,9 @@
 //! 4. An error of a commit, unless undetermined, means that the transaction will never be
 //!    committed: a record blocks the requests still in flight before the error is returned.
 //!
-//! Where to start: `remote::connect` gives a [`Db`]; then [`Txn`]. Read `core` for how a request
-//! finds its region, `resolver` for other transactions' locks, `txn::commit` for the two phases.
+//! Where to start: `remote::connect` gives a [`Db`]; then [`Db::transact`], or [`Txn`] for snapshot
+//! isolation. Read `core` for how a request finds its region, `resolver` for other transactions'
+//! locks, `txn::commit` for the two phases.
 
 mod backoff;
 mod calls;
@@ -62,5 +63,5 @@ pub use self::link::{Link, LinkError, Task, is_denied};
 pub use self::raw::{CasOutcome, Expected, NewValue, Pair, Raw};
 pub use self::resolver::Passed;
 pub use self::snapshot::Snapshot;
-pub use self::txn::{Txn, TxnOptions};
+pub use self::txn::{Attempt, SerializableTxn, Txn, TxnOptions};
 pub use self::watch::{Change, Commit, Watch, WatchEvent};

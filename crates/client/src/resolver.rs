@@ -93,7 +93,7 @@ impl<L: Link> Core<L> {
         let mut cleared = BTreeSet::new();
         let mut now = None;
         for lock in locks.into_iter().flat_map(single_locks) {
-            let known = self.decided().get(lock.lock_version);
+            let known = self.decided().get(lock.lock_version, &lock.primary_lock);
             let fate = match known {
                 Some(fate) => fate,
                 None => {
@@ -220,7 +220,7 @@ impl<L: Link> Core<L> {
             };
             // The rollback of a pessimistic lock alone does not decide the transaction.
             if !is_pessimistic || fate != Fate::RolledBack {
-                self.decided().remember(lock.lock_version, fate);
+                self.decided().remember(lock.lock_version, &lock.primary_lock, fate);
             }
             return Ok(Status::Decided(fate));
         }
@@ -258,7 +258,7 @@ impl<L: Link> Core<L> {
         all.sort();
         all.dedup();
         self.resolve_keys(keys, lock.lock_version, &all, fate).await?;
-        self.decided().remember(lock.lock_version, fate);
+        self.decided().remember(lock.lock_version, &lock.primary_lock, fate);
         Ok(fate)
     }
 

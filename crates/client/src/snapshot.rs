@@ -2,6 +2,7 @@
 
 mod changes;
 mod plans;
+mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -35,19 +36,20 @@ pub struct Snapshot<L> {
     passed_by: Arc<Mutex<BTreeSet<u64>>>,
     /// Whether reads yield to other requests and do not fill the stores' caches.
     is_aside: bool,
+    scans_keys_only: bool,
 }
 
 impl<L> Clone for Snapshot<L> {
     fn clone(&self) -> Self {
         let core = self.core.clone();
         let passed_by = self.passed_by.clone();
-        Self { core, keys: self.keys, ts: self.ts, passed_by, is_aside: self.is_aside }
+        Self { core, passed_by, ..*self }
     }
 }
 
 impl<L: Link> Snapshot<L> {
     pub(crate) fn new(core: Arc<Core<L>>, keys: Keys, ts: TimeStamp) -> Self {
-        Self { core, keys, ts, passed_by: Arc::default(), is_aside: false }
+        Self { core, keys, ts, passed_by: Arc::default(), is_aside: false, scans_keys_only: false }
     }
 
     /// The same, with data keys of any keyspace in the place of the user's.
@@ -63,6 +65,12 @@ impl<L: Link> Snapshot<L> {
         Self { is_aside: true, ..self }
     }
 
+    /// The same, but scans leave all values empty, and stores do not read them.
+    #[must_use]
+    pub fn keys_only(self) -> Self {
+        Self { scans_keys_only: true, ..self }
+    }
+
     /// The timestamp of the reads.
     pub fn timestamp(&self) -> TimeStamp {
         self.ts
@@ -71,6 +79,14 @@ impl<L: Link> Snapshot<L> {
     /// The value of `key`.
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ClientError> {
         self.get_data(&self.keys.data_key(key)).await
+    }
+
+    /// The value of `key`, and the timestamp at which it was committed.
+    pub async fn get_with_commit_ts(
+        &self,
+        key: &[u8],
+    ) -> Result<Option<(Bytes, TimeStamp)>, ClientError> {
+        self.get_version(&self.keys.data_key(key), true).await
     }
 
     /// The values of those of `keys` that have one, by key.
@@ -117,10 +133,19 @@ impl<L: Link> Snapshot<L> {
     }
 
     pub(crate) async fn get_data(&self, key: &Bytes) -> Result<Option<Bytes>, ClientError> {
+        Ok(self.get_version(key, false).await?.map(|(value, _)| value))
+    }
+
+    async fn get_version(
+        &self,
+        key: &Bytes,
+        need_commit_ts: bool,
+    ) -> Result<Option<(Bytes, TimeStamp)>, ClientError> {
         let mut backoff = self.core.backoff();
         loop {
             let mut request = StoreRequest::KvGet(kvrpcpb::GetRequest {
                 key: key.clone(),
+                need_commit_ts,
                 version: self.ts.0,
                 ..Default::default()
             });
@@ -128,7 +153,8 @@ impl<L: Link> Snapshot<L> {
             let reply = self.core.call_key(self.keys, key, request).await?;
             let StoreReply::KvGet(reply) = reply else { return Err(other_kind("KvGet")) };
             match reply.error {
-                None => return Ok((!reply.not_found).then_some(reply.value)),
+                None if reply.not_found => return Ok(None),
+                None => return Ok(Some((reply.value, TimeStamp(reply.commit_ts)))),
                 Some(error) => self.clear_way("KvGet", vec![error], &mut backoff).await?,
             }
         }
@@ -202,6 +228,7 @@ impl<L: Link> Snapshot<L> {
                     limit: u32::try_from(rows).expect("a page has few rows"),
                     version: self.ts.0,
                     reverse: pages.is_reverse(),
+                    key_only: self.scans_keys_only,
                     ..Default::default()
                 });
                 self.pass_by(&mut request);

@@ -9,25 +9,32 @@
 //! ```
 //!
 //! The files: `buffer` what was written; `lock` pessimistic locks; `heartbeat` keeps them alive;
-//! `commit` and `prewrite` the two phases; `options`.
+//! `commit` and `prewrite` the two phases; `options`. On top of them: `serializable`, with its
+//! `read_set`, and `attempt` for commits that may be sent twice.
 
+mod attempt;
 mod buffer;
 mod commit;
 mod heartbeat;
 mod lock;
 mod options;
 mod prewrite;
+mod read_set;
+mod serializable;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::{Instant, TimeStamp};
 use bytes::Bytes;
 use proto::kvrpcpb;
 
+pub use self::attempt::Attempt;
 use self::buffer::{Buffer, Write};
 use self::heartbeat::{Heart, Life};
 pub use self::options::TxnOptions;
+pub use self::serializable::SerializableTxn;
 use crate::calls::StoreRequest;
 use crate::core::Core;
 use crate::error::ClientError;
@@ -71,7 +78,7 @@ impl<L: Link> Txn<L> {
         let snapshot = Snapshot::new(core.clone(), keys, start_ts);
         let primary = Bytes::new();
         let ttl = options.lock_ttl;
-        let life = Life { keys, primary, start_ts, begun, ttl };
+        let life = Life { keys, primary, start_ts, begun, age: Duration::ZERO, ttl };
         Self {
             core,
             keys,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::TimeStamp;
+use bytes::Bytes;
 
 /// Transactions whose end is remembered.
 const DECIDED_MAX: usize = 2048;
@@ -31,17 +32,19 @@ impl Fate {
 /// Transactions whose end is known, the oldest of which are forgotten.
 #[derive(Default)]
 pub(crate) struct Decided {
-    fates: BTreeMap<u64, Fate>,
+    /// With the primary that has told the fate. A node's client asks about keys and timestamps that
+    /// its users name, and the answer of a wrong key must not decide a transaction's locks.
+    fates: BTreeMap<u64, (Bytes, Fate)>,
     order: VecDeque<u64>,
 }
 
 impl Decided {
-    pub(crate) fn get(&self, start_ts: u64) -> Option<Fate> {
-        self.fates.get(&start_ts).copied()
+    pub(crate) fn get(&self, start_ts: u64, primary: &[u8]) -> Option<Fate> {
+        self.fates.get(&start_ts).filter(|(asked, _)| asked == primary).map(|(_, fate)| *fate)
     }
 
-    pub(crate) fn remember(&mut self, start_ts: u64, fate: Fate) {
-        if self.fates.insert(start_ts, fate).is_some() {
+    pub(crate) fn remember(&mut self, start_ts: u64, primary: &[u8], fate: Fate) {
+        if self.fates.insert(start_ts, (Bytes::copy_from_slice(primary), fate)).is_some() {
             return;
         }
         self.order.push_back(start_ts);
@@ -60,11 +63,12 @@ mod tests {
     fn the_oldest_ends_are_forgotten() {
         let mut decided = Decided::default();
         for start in 0..DECIDED_MAX as u64 + 1 {
-            decided.remember(start, Fate::RolledBack);
-            decided.remember(start, Fate::RolledBack);
+            decided.remember(start, b"p", Fate::RolledBack);
+            decided.remember(start, b"p", Fate::RolledBack);
         }
-        assert_eq!(decided.get(0), None);
-        assert_eq!(decided.get(1), Some(Fate::RolledBack));
+        assert_eq!(decided.get(0, b"p"), None);
+        assert_eq!(decided.get(1, b"other"), None);
+        assert_eq!(decided.get(1, b"p"), Some(Fate::RolledBack));
         assert_eq!(decided.fates.len(), DECIDED_MAX);
     }
 }

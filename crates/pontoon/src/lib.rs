@@ -18,7 +18,7 @@ mod embedded;
 
 pub use base::TimeStamp;
 pub use client::{
-    ApiVersion, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair, Raw,
+    ApiVersion, Attempt, SerializableTxn, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair, Raw,
     Snapshot, Txn, TxnOptions, Watch, WatchEvent, remote,
 };
 pub use server::Config;

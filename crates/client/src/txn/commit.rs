@@ -20,13 +20,14 @@ use bytes::Bytes;
 use proto::kvrpcpb::{self, CommitRole};
 
 use super::heartbeat::Heart;
-use super::prewrite::{Failure, Plan, prewrite, writes_lock};
+use super::prewrite::{Failure, Plan, Validation, prewrite, writes_lock};
 use super::{Txn, unlock_request};
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, Passing, other_kind};
 use crate::error::ClientError;
 use crate::key_error;
 use crate::link::Link;
+use crate::snapshot::Snapshot;
 use crate::txn_status::Fate;
 
 /// A commit of so many keys may outlast its locks, so that they are kept alive.
@@ -53,8 +54,7 @@ impl<L: Link> Txn<L> {
         if self.heart.is_none() && plan.mutations.len() > MANY_KEYS {
             self.heart = Some(Heart::start(&self.core, plan.life.clone()));
         }
-        let committer = Committer { core: self.core.clone(), plan: Arc::new(plan) };
-        let outcome = committer.run().await;
+        let outcome = Committer::new(&self.core, plan).run().await;
         // On success or failure, the committer has dealt with the remaining locks.
         self.is_over = true;
         self.release_later(self.buffer.stray());
@@ -93,6 +93,8 @@ impl<L: Link> Txn<L> {
             async_commit,
             one_pc,
             min_commit_ts: TimeStamp(min_commit_ts.0 + 1),
+            validation: None,
+            has_copies: false,
         }))
     }
 
@@ -121,12 +123,23 @@ struct Tries {
 }
 
 /// Brings a plan to its end.
-struct Committer<L> {
+pub(super) struct Committer<L> {
     core: Arc<Core<L>>,
     plan: Arc<Plan>,
 }
 
 impl<L: Link> Committer<L> {
+    pub(super) fn new(core: &Arc<Core<L>>, plan: Plan) -> Self {
+        Self { core: core.clone(), plan: Arc::new(plan) }
+    }
+
+    /// Commits, and keeps the locks alive unless a single request decides.
+    pub(super) async fn run_with_heartbeats(&self) -> Result<Option<TimeStamp>, ClientError> {
+        let is_short = self.plan.one_pc && self.plan.mutations.len() == 1;
+        let _heart = (!is_short).then(|| Heart::start(&self.core, self.plan.life.clone()));
+        self.run().await
+    }
+
     async fn run(&self) -> Result<Option<TimeStamp>, ClientError> {
         let prewritten = match Box::pin(prewrite(&self.core, &self.plan)).await {
             Ok(prewritten) => prewritten,
@@ -161,7 +174,7 @@ impl<L: Link> Committer<L> {
     /// A request failed. The timestamp is that of a commit that was completed nevertheless.
     async fn fail(&self, failure: Failure) -> Result<TimeStamp, ClientError> {
         let others_may_commit = self.plan.async_commit || self.plan.one_pc;
-        if !others_may_commit || failure.is_final {
+        if !self.plan.has_copies && (!others_may_commit || failure.is_final) {
             self.roll_back_later();
             return Err(failure.error);
         }
@@ -169,12 +182,17 @@ impl<L: Link> Committer<L> {
     }
 
     /// Settles the transaction after `error`, which is returned only if the commit can never be.
-    async fn find_outcome(
+    pub(super) async fn find_outcome(
         &self,
         call: &'static str,
         error: ClientError,
     ) -> Result<TimeStamp, ClientError> {
         match self.settle().await {
+            // An attempt reads its writes back, and would resolve its own locks one by one.
+            Ok(Fate::Committed(at)) if self.plan.has_copies => {
+                self.commit_secondaries(&self.plan.sorted[1..], at).await;
+                Ok(at)
+            }
             Ok(Fate::Committed(at)) => {
                 self.commit_later(self.plan.locked_keys(), at);
                 Ok(at)
@@ -195,6 +213,12 @@ impl<L: Link> Committer<L> {
     ) -> Result<TimeStamp, ClientError> {
         let mut tries = Tries::default();
         match self.try_commit_primary(locked, &mut tries).await {
+            // Also after a success: another copy may have been first, with another timestamp.
+            tried if self.plan.has_copies => {
+                let cause = "its commit timestamp could not be read".to_owned();
+                let unread = ClientError::Undetermined { call: CALL, cause };
+                self.find_outcome(CALL, tried.err().unwrap_or(unread)).await
+            }
             Ok((at, done)) => {
                 let rest = locked.iter().filter(|key| !done.contains(*key)).cloned().collect();
                 self.commit_later(rest, at);
@@ -228,9 +252,10 @@ impl<L: Link> Committer<L> {
         let primary = &self.plan.life.primary;
         let from = locked.binary_search(primary).expect("the primary is one of the keys");
         let mut backoff = core.backoff();
-        let mut at = core.timestamp().await?;
+        let fits = if self.plan.has_copies { 1 } else { KEYS_A_REQUEST };
+        let mut at = self.commit_ts().await?;
         loop {
-            let group = core.first_group(self.plan.keys, &locked[from..], KEYS_A_REQUEST).await?;
+            let group = core.first_group(self.plan.keys, &locked[from..], fits).await?;
             let these = locked[from..from + group.count].to_vec();
             let request = self.commit_request(these.clone(), at, CommitRole::Primary);
             let outcome = core.send(&group.region, request).await;
@@ -250,11 +275,21 @@ impl<L: Link> Committer<L> {
                 Some(error) if error.commit_ts_expired.is_some() => {
                     let why = "the commit was pushed".to_owned();
                     core.pause(&mut backoff, CALL, why).await?;
-                    at = core.timestamp().await?;
+                    at = self.commit_ts().await?;
                 }
                 Some(error) => return Err(key_error::typed(self.plan.keys, CALL, error)),
             }
         }
+    }
+
+    /// A new timestamp, up to which the reads of a serializable commit are unchanged.
+    async fn commit_ts(&self) -> Result<TimeStamp, ClientError> {
+        let at = self.core.timestamp().await?;
+        if let Some(Validation { ranges, snapshot }) = &self.plan.validation {
+            let state = Snapshot::new(self.core.clone(), self.plan.keys, at);
+            Box::pin(state.validate(ranges, *snapshot, self.start_ts())).await?;
+        }
+        Ok(at)
     }
 
     fn commit_request(&self, keys: Vec<Bytes>, at: TimeStamp, role: CommitRole) -> StoreRequest {
@@ -276,11 +311,12 @@ impl<L: Link> Committer<L> {
             return;
         }
         let of = Committer { core: self.core.clone(), plan: self.plan.clone() };
-        self.core.link.spawn(Box::pin(async move {
-            let role = CommitRole::Secondary;
-            let build = |keys: &[Bytes]| of.commit_request(keys.to_vec(), at, role);
-            let _ = of.core.all_regions(of.plan.keys, &keys, &build).await;
-        }));
+        self.core.link.spawn(Box::pin(async move { of.commit_secondaries(&keys, at).await }));
+    }
+
+    async fn commit_secondaries(&self, keys: &[Bytes], at: TimeStamp) {
+        let build = |keys: &[Bytes]| self.commit_request(keys.to_vec(), at, CommitRole::Secondary);
+        let _ = self.core.all_regions(self.plan.keys, keys, &build).await;
     }
 
     /// It is not committed and will not be: clears its locks away, in the background. The records

@@ -36,13 +36,15 @@ pub(super) struct Life {
     /// When the transaction began, by the client's clock: locks count their time from their start
     /// timestamp.
     pub(super) begun: Instant,
+    /// How old the start timestamp was at that moment.
+    pub(super) age: Duration,
     pub(super) ttl: Duration,
 }
 
 impl Life {
     /// The time to live of a lock that is written at `now`, in milliseconds from its start on.
     pub(super) fn ttl_ms(&self, now: Instant) -> u64 {
-        let ttl = now.since(self.begun).saturating_add(self.ttl);
+        let ttl = (self.age + now.since(self.begun)).saturating_add(self.ttl);
         u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -4,15 +4,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::TimeStamp;
+use base::{KeyRange, TimeStamp};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use proto::kvrpcpb::prewrite_request::{ForUpdateTsConstraint, PessimisticAction};
 use proto::kvrpcpb::{self, KeyError, LockInfo, Mutation, Op};
 
-use super::buffer::Held;
+use super::buffer::{Buffer, Held};
 use super::heartbeat::Life;
+use super::read_set::ReadSet;
 use crate::backoff::Backoff;
 use crate::calls::{StoreReply, StoreRequest};
 use crate::core::{Core, fitting, other_kind};
@@ -48,6 +49,16 @@ pub(super) struct Plan {
     pub(super) one_pc: bool,
     /// The commit will not be below this.
     pub(super) min_commit_ts: TimeStamp,
+    /// Set if the commit is serializable.
+    pub(super) validation: Option<Validation>,
+    /// Others may run the same commit at the same time: see `attempt`.
+    pub(super) has_copies: bool,
+}
+
+/// Ranges of data keys that must not change between a snapshot and the commit timestamp.
+pub(super) struct Validation {
+    pub(super) ranges: Vec<KeyRange>,
+    pub(super) snapshot: TimeStamp,
 }
 
 /// All keys are locked, or more.
@@ -79,6 +90,34 @@ impl From<ClientError> for Failure {
 }
 
 impl Plan {
+    /// The plan of a serializable commit; `None` without writes. If it allows one phase, the caller
+    /// sets `min_commit_ts`. Otherwise that stays 0, so readers cannot push the commit: each push
+    /// would need a new validation.
+    pub(super) fn serializable(
+        life: Life,
+        buffer: &Buffer,
+        reads: &ReadSet,
+        snapshot: TimeStamp,
+    ) -> Option<Self> {
+        let mutations = buffer.mutations(false);
+        let sorted: Vec<_> = mutations.iter().map(|(mutation, _)| mutation.key.clone()).collect();
+        let primary = sorted.first()?.clone();
+        let ranges = reads.to_validate(life.keys, &sorted);
+        Some(Self {
+            keys: life.keys,
+            life: Life { primary, ..life },
+            mutations,
+            sorted,
+            for_update_ts: TimeStamp(0),
+            pessimistic: false,
+            async_commit: false,
+            one_pc: ranges.is_empty(),
+            min_commit_ts: TimeStamp(0),
+            validation: Some(Validation { ranges, snapshot }),
+            has_copies: false,
+        })
+    }
+
     /// Whether few enough keys are written for one lock to list them.
     pub(super) fn fits_async(mutations: &[(Mutation, Held)]) -> bool {
         let bytes: usize = mutations.iter().map(|(mutation, _)| mutation.key.len()).sum();
@@ -245,9 +284,11 @@ async fn clear_way<L: Link>(
     let locks: Vec<LockInfo> = locked.into_iter().filter_map(|error| error.locked).collect();
     let met = Box::pin(core.meet(plan.keys, locks, Reader::None)).await?;
     let Some(lock) = met.alive else { return Ok(()) };
-    let paused = core.pause(backoff, CALL, String::new()).await;
-    paused.map_err(|_| ClientError::Locked {
-        key: plan.keys.user_key(&lock.key),
-        holder: TimeStamp(lock.lock_version),
-    })
+    let holder = TimeStamp(lock.lock_version);
+    let locked = ClientError::Locked { key: plan.keys.user_key(&lock.key), holder };
+    // Heartbeats keep the locks of serializable commits alive, so these must never wait in a cycle.
+    if plan.validation.is_some() && holder > plan.life.start_ts {
+        return Err(locked);
+    }
+    core.pause(backoff, CALL, String::new()).await.map_err(|_| locked)
 }

@@ -18,12 +18,17 @@
 //! # }
 //! ```
 
+use std::cell::RefCell;
 use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use base::TimeStamp;
 use bytes::Bytes;
-use client::{ClientError, Db, Pair, Txn, TxnOptions};
+use client::{ClientError, Db, Pair, SerializableTxn, Txn, TxnOptions};
 use tokio::runtime::Runtime;
 
 use super::{Embedded, LocalLink, OpenOptions, StartError};
@@ -107,6 +112,17 @@ impl Store {
         }
     }
 
+    /// Runs `work` as one serializable transaction, as [`Db::transact`] does. Unlike in
+    /// [`transaction`](Self::transaction), scans still hold at the commit, and nothing is locked
+    /// before it.
+    pub fn serializable<T, E: From<ClientError>>(
+        &self,
+        work: impl FnMut(&mut Serializable<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let (work, _timers) = (RefCell::new(work), self.runtime.enter());
+        park_until(self.db.transact(async |txn| work.borrow_mut()(&mut Serializable { store: self, txn })))
+    }
+
     /// Waits for anything async about the store, such as a call of [`Db::raw`].
     ///
     /// ```
@@ -175,5 +191,57 @@ impl Transaction<'_> {
     /// Deletes a key; that it is not there is no error.
     pub fn delete(&mut self, key: &[u8]) -> Result<(), ClientError> {
         self.store.wait(self.txn.delete(key))
+    }
+}
+
+/// A [serializable](SerializableTxn) transaction in progress.
+pub struct Serializable<'a> {
+    store: &'a Store,
+    txn: &'a mut SerializableTxn<LocalLink>,
+}
+
+impl Serializable<'_> {
+    /// The value of `key`.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ClientError> {
+        self.store.wait(self.txn.get(key))
+    }
+
+    /// The first `limit` pairs of `[start, end)`; an empty end is the end of all keys.
+    pub fn scan(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<Pair>, ClientError> {
+        self.store.wait(self.txn.scan(start, end, limit))
+    }
+
+    /// The last `limit` pairs of `[start, end)`, the last one first.
+    pub fn scan_reverse(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<Pair>, ClientError> {
+        self.store.wait(self.txn.scan_reverse(start, end, limit))
+    }
+
+    /// Writes `value`.
+    pub fn put(&mut self, key: &[u8], value: impl Into<Bytes>) {
+        self.txn.put(key, value);
+    }
+
+    /// Deletes a key; that it is not there is no error.
+    pub fn delete(&mut self, key: &[u8]) {
+        self.txn.delete(key);
+    }
+}
+
+/// Waits for a future that calls [`Store::wait`] itself, which tokio's `block_on` does not allow.
+fn park_until<T>(future: impl Future<Output = T>) -> T {
+    struct Unpark(Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let (mut future, waker) = (pin!(future), Waker::from(Arc::new(Unpark(thread::current()))));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
     }
 }

@@ -37,7 +37,7 @@ pub mod txn;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use base::{CHANGES_PLUGIN, HOLD_PLUGIN, RESOLVED_PLUGIN, WATCH_PLUGIN};
+use base::{CHANGES_PLUGIN, HOLD_PLUGIN, RESOLVED_PLUGIN, VALIDATE_PLUGIN, WATCH_PLUGIN};
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use node::memory::AdmissionSlot;
@@ -396,6 +396,7 @@ impl Tikv for KvService {
     ) -> Result<Response<kvrpcpb::RawCoprocessorResponse>, Status> {
         let request = request.into_inner();
         let answer = match &request.copr_name[..] {
+            VALIDATE_PLUGIN => self.txn.validate(request).await,
             CHANGES_PLUGIN => self.txn.changes(request).await,
             WATCH_PLUGIN | HOLD_PLUGIN => self.feed.poll(request).await,
             RESOLVED_PLUGIN => Ok(Box::pin(safe_ts::answer(&self.link, &self.txn)).await),

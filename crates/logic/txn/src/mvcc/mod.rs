@@ -36,6 +36,7 @@ mod reader;
 mod rows;
 mod scan;
 mod states;
+mod validate;
 mod walk;
 
 pub use foreign::Owners;

@@ -42,6 +42,7 @@ mod single_flight;
 mod source;
 mod steps;
 mod timing;
+mod validate;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
