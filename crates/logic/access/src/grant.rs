@@ -111,7 +111,7 @@ impl Grant {
     }
 
     /// Checks a use of single keys.
-    pub(crate) fn keys<'a>(
+    pub fn keys<'a>(
         &self,
         to: Use,
         keys: impl IntoIterator<Item = &'a Bytes>,
@@ -124,7 +124,7 @@ impl Grant {
 
     /// Checks a use of the keys from `start` up to `end`. An empty end is open, and a range that
     /// runs backwards counts as the keys between its bounds.
-    pub(crate) fn range(&self, to: Use, start: &Bytes, end: &Bytes) -> Result<(), Denied> {
+    pub fn range(&self, to: Use, start: &Bytes, end: &Bytes) -> Result<(), Denied> {
         let (start, end) = if !end.is_empty() && end < start { (end, start) } else { (start, end) };
         let is_nothing = !end.is_empty() && start == end;
         match is_nothing || self.ranges(to).covers(start, end) {

@@ -151,6 +151,21 @@ impl Visit {
         self.admit(request, rule, &name).await.map_err(Refusal::page)
     }
 
+    /// The same for a request of the HTTP API, which checks the keys itself. The audit log gets
+    /// `name` in place of the path.
+    pub async fn admit_api<B>(
+        &self,
+        request: &mut Request<B>,
+        name: &str,
+    ) -> Result<(), HttpRefusal> {
+        self.admit(request, Rule::of(Need::Keys), name).await.map(drop).map_err(Refusal::over_http)
+    }
+
+    /// Whether a request on this connection is served only with a certificate or a login.
+    pub fn needs_login(&self) -> bool {
+        self.own.identity().name().is_some() || self.own.grant().meets(Need::User).is_err()
+    }
+
     /// The same for a request that makes a wire of the connection.
     pub async fn admit_wire<B>(&self, request: &mut Request<B>) -> Result<AdmittedCall, Response> {
         let rule = Rule { is_stream: true, ..Rule::of(Need::Right(Right::Node)) };
@@ -232,20 +247,42 @@ impl Refusal {
         if is_contest { Status::new(Code::Unknown, status.message()) } else { status }
     }
 
-    /// With 401 a browser asks for a name and a password.
-    fn page(self) -> Response {
-        let (may_log_in, text) = match self {
-            Self::NoCertificate => (false, NEEDS_CERTIFICATE.to_owned()),
-            Self::Login(bad) => (true, bad.to_string()),
-            Self::Denied(denied) => {
-                let is_anonymous = denied.user.as_deref() == Some(access::ANONYMOUS);
-                (denied.lack == Lack::User || is_anonymous, denied.to_string())
+    fn over_http(self) -> HttpRefusal {
+        match self {
+            Self::NoCertificate => {
+                HttpRefusal { may_log_in: false, message: NEEDS_CERTIFICATE.into() }
             }
-        };
-        let challenge = [(WWW_AUTHENTICATE, r#"Basic realm="Pontoon", charset="UTF-8""#)];
-        match may_log_in {
-            true => (StatusCode::UNAUTHORIZED, challenge, Json(text)).into_response(),
-            false => (StatusCode::FORBIDDEN, Json(text)).into_response(),
+            Self::Login(bad) => HttpRefusal { may_log_in: true, message: bad.to_string() },
+            Self::Denied(denied) => denied.into(),
         }
+    }
+
+    fn page(self) -> Response {
+        let HttpRefusal { may_log_in, message } = self.over_http();
+        let challenge = [(WWW_AUTHENTICATE, CHALLENGE)];
+        match may_log_in {
+            true => (StatusCode::UNAUTHORIZED, challenge, Json(message)).into_response(),
+            false => (StatusCode::FORBIDDEN, Json(message)).into_response(),
+        }
+    }
+}
+
+/// The `WWW-Authenticate` of a 401, with which a browser asks for a name and a password.
+pub const CHALLENGE: &str = r#"Basic realm="Pontoon", charset="UTF-8""#;
+
+/// Why an HTTP request is refused.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HttpRefusal {
+    /// Credentials are missing or wrong: status 401, not 403.
+    pub may_log_in: bool,
+    /// For the user.
+    pub message: String,
+}
+
+impl From<Denied> for HttpRefusal {
+    fn from(denied: Denied) -> Self {
+        let is_anonymous = denied.user.as_deref() == Some(access::ANONYMOUS);
+        Self { may_log_in: denied.lack == Lack::User || is_anonymous, message: denied.to_string() }
     }
 }

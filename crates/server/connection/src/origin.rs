@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use axum::Json;
 use axum::http::header::{HOST, ORIGIN};
-use axum::http::{Request, StatusCode, Uri};
+use axum::http::{HeaderValue, Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 
 const REFUSAL: &str = "a web page of another site may change nothing here: send no Origin header";
@@ -19,10 +19,23 @@ pub fn refusal<B>(request: &mut Request<B>, advertise: &str) -> Option<Response>
         return None;
     }
     let origin = request.headers_mut().remove(ORIGIN)?;
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let host = host.or(request.uri().authority().map(|authority| authority.as_str()));
-    let is_own = origin.to_str().is_ok_and(|origin| is_own(origin, host, advertise));
+    let is_own = is_of_node(&origin, request, advertise);
     (!is_own).then(|| (StatusCode::FORBIDDEN, Json(REFUSAL)).into_response())
+}
+
+/// Whether the page that an `Origin` header names was served by this node.
+pub fn is_of_node<B>(origin: &HeaderValue, request: &Request<B>, advertise: &str) -> bool {
+    origin.to_str().is_ok_and(|origin| is_own(origin, host(request), advertise))
+}
+
+/// Whether the request calls this node by a name that no foreign site can have.
+pub fn names_node<B>(request: &Request<B>, advertise: &str) -> bool {
+    host(request).is_some_and(|host| is_own(&format!("http://{host}"), Some(host), advertise))
+}
+
+fn host<B>(request: &Request<B>) -> Option<&str> {
+    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
+    host.or(request.uri().authority().map(|authority| authority.as_str()))
 }
 
 /// `Host` proves nothing about a name: a foreign site can make its own name lead to this node.

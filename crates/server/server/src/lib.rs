@@ -4,7 +4,7 @@
 //! ```text
 //!   clients ── one port ──> listener ── gRPC ──> services ──> `kv`, `pd-api`, ... ──> `threads`
 //!                               │                                  └──> network ──> other nodes
-//!                               └────── HTTP ──> `web`, `etcd-gateway`
+//!                               └────── HTTP ──> `http-api`, `web`, `etcd-gateway`
 //!   other stores ── the same port ──> `transport` ──> `threads` ──> `transport` ──> other stores
 //! ```
 //!

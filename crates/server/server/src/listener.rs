@@ -25,6 +25,7 @@ use connection::{BATCH_COMMANDS, http2};
 use etcd_api::Etcd;
 use etcd_gateway::loopback::Loopback;
 use futures_util::{FutureExt, future};
+use http_api::HttpApi;
 use hyper::header::{HeaderMap, HeaderValue};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -67,6 +68,7 @@ pub(crate) struct Services {
     raft: RaftService,
     forwarder: Forwarder,
     http: axum::Router,
+    api: HttpApi,
     /// Until the port is served.
     recorder: Option<web::Recorder>,
     store: StoreHandle,
@@ -102,6 +104,7 @@ impl Services {
         Self {
             grpc: services::router(calls, link, members.dialer(), etcd, &gate, config, &closed),
             http: http.merge(settings.encryption().routes()).merge(gate.routes()),
+            api: HttpApi::new(calls.kv.clone(), calls.pd.clone(), link, &members, closed.clone()),
             gate,
             recorder: Some(recorder),
             raft: calls.raft.clone(),
@@ -135,6 +138,9 @@ impl Services {
         mut request: hyper::Request<hyper::body::Incoming>,
         connection: &Arc<Connection>,
     ) -> Response {
+        if http_api::serves(request.uri().path()) {
+            return Box::pin(self.api.answer(request.map(Body::new), &connection.visit)).await;
+        }
         let content_type = request.headers().get(hyper::header::CONTENT_TYPE);
         let is_grpc = content_type.is_some_and(|t| t.as_bytes().starts_with(b"application/grpc"));
         // A browser sends gRPC's content type to a foreign port only over HTTP/1.

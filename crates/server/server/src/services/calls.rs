@@ -21,8 +21,8 @@ use transport::service::RaftService;
 /// clone that is kept longer keeps the engine open.
 #[derive(Clone)]
 pub struct Calls {
-    pub(super) kv: Arc<KvService>,
-    pub(super) pd: Arc<PdService>,
+    pub(crate) kv: Arc<KvService>,
+    pub(crate) pd: Arc<PdService>,
     pub(super) txn: TxnService,
     pub(super) feed: ChangeFeed,
     pub(super) backups: BackupService,
