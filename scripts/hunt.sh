@@ -17,7 +17,8 @@ hunt() {
     nextest --no-run
     say "hunting for about $minutes minutes from seed $seed"
     begin_steps
-    hunt_in_simulations "$(part_of "$minutes" 25)" "$seed" --jobs "$(nproc)"
+    hunt_in_simulations "$(part_of "$minutes" 20)" "$seed" --jobs "$(nproc)"
+    hunt_in_simulations "$(part_of "$minutes" 5)" "$seed" --jobs "$(nproc)" --serializable
     hunt_in_simulations "$(part_of "$minutes" 5)" "$seed" --jobs "$(nproc)" --backups
     hunt_in_simulations "$(part_of "$minutes" 5)" "$seed" --jobs "$(nproc)" --changes
     hunt_in_simulations "$(part_of "$minutes" 2)" "$seed" raft

@@ -9,6 +9,9 @@
 //! [`bank`]: money moves between accounts. Every snapshot has the same sum; each transfer happened
 //! once or not at all, as its client was told.
 //!
+//! [`serializable`]: a transaction's reads, ranges included, equal the state just below its commit
+//! timestamp, and its writes are applied once or not at all.
+//!
 //! A list shows its own history: a read of `[3, 1, 4]` tells that 3 was appended first, and which
 //! transaction each version is of. So the order of versions is found from the reads alone (the idea
 //! is that of Elle: Kingsbury and Alvaro, 2020), and with it which transaction must have been
@@ -18,6 +21,7 @@ pub mod bank;
 mod graph;
 pub mod linear;
 pub mod lists;
+pub mod serializable;
 
 use std::fmt;
 
@@ -98,9 +102,9 @@ impl fmt::Display for Txn {
 /// The kinds of anomaly in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A number that no transaction appended.
+    /// A number or a version that no transaction wrote.
     FromNowhere,
-    /// A number that is there twice.
+    /// A number or a write that is there twice.
     Twice,
     /// A transaction does not see its own writes or the results of its earlier reads.
     Internal,
@@ -120,14 +124,20 @@ pub enum Kind {
     ReadSkew,
     /// A circle with several, no two of them side by side.
     NonAdjacent,
-    /// A circle with an acknowledgement that came before a begin.
+    /// A circle with an acknowledgement that came before a begin, or a commit in its own snapshot.
     RealTime,
     /// Money came from nowhere, or went there.
     Sum,
     /// Two keys that are always written together differ.
     Index,
-    /// A transfer is not what its client was told.
+    /// An outcome is not what its client was told.
     Told,
+    /// The versions of a transaction are not its writes, all at one timestamp.
+    NotAtomic,
+    /// A read differs from the state at its snapshot.
+    SnapshotRead,
+    /// A read of a serializable transaction differs from the state just below its commit.
+    StaleRead,
 }
 
 /// An anomaly, with the transactions that show it.

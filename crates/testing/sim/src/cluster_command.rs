@@ -68,6 +68,7 @@ impl Command {
                 "--no-admin" => command.options.admin.clear(),
                 "--backups" => command.options.backups = true,
                 "--changes" => command.options.changes = true,
+                "--serializable" => command.options.serializable = true,
                 "--encryption" => command.options.encryption = Some(true),
                 "--unlogged" => command.options.unlogged = Some(true),
                 "--etcd" => command.options.etcd = Some(true),
@@ -79,6 +80,10 @@ impl Command {
                     command.set(name, value)?;
                 }
             }
+        }
+        let Options { serializable, backups, changes, .. } = command.options;
+        if serializable && (backups || changes) {
+            return Err("--serializable: --backups and --changes have their own clients".to_owned());
         }
         Ok(command)
     }
@@ -324,6 +329,9 @@ fn flags(command: &Command) -> String {
     }
     if options.changes {
         flags += " --changes";
+    }
+    if options.serializable {
+        flags += " --serializable";
     }
     if options.backups {
         flags += " --backups";

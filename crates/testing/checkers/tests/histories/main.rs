@@ -3,3 +3,4 @@
 mod bank;
 mod lists;
 mod random;
+mod serializable;

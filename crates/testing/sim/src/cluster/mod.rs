@@ -49,6 +49,6 @@ pub use self::plan::kinds::{AdminKind, Fault};
 #[cfg(feature = "mutations")]
 pub use self::plan::mutation::Mutation;
 pub use self::plan::options::{Options, RunReport, Story};
-pub use self::plan::totals::{BackupCounts, EtcdCounts, Totals};
+pub use self::plan::totals::{BackupCounts, EtcdCounts, SerializableCounts, Totals};
 pub use self::platform::trace::TraceFilter;
 pub use self::run::{run, run_caught};

@@ -35,8 +35,10 @@ pub struct Hunt {
 /// processes may share the machine.
 pub fn hunt(mutation: Mutation, limit: Duration) -> Hunt {
     let options = Options { breaks: Some(mutation), ..mutation.options() };
-    let has_scripts =
-        !matches!(mutation, Mutation::Backup(_) | Mutation::Feed(_) | Mutation::Security(_));
+    let has_scripts = !matches!(
+        mutation,
+        Mutation::Backup(_) | Mutation::Feed(_) | Mutation::Security(_) | Mutation::Serializable(_)
+    );
     let began = Instant::now();
     let before = processor_time();
     let mut seeds = 0;
@@ -107,6 +109,7 @@ impl Mutation {
             }
             Self::Store(_) | Self::Raft(_) => Options::default(),
             Self::Txn(_) => Options { transactions: Some(true), ..Options::default() },
+            Self::Serializable(_) => Options { serializable: true, ..Options::default() },
             Self::Backup(_) => Options { backups: true, ..Options::default() },
             Self::Etcd(_) => Options::etcd(),
             // Only a leader whose store's thread stands still outlives its term.

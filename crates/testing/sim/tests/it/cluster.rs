@@ -100,6 +100,19 @@ fn transactions_keep_their_promises() {
     explore(&options, "--transactions", 8, |it| it.txns_committed > 1_000 && it.sums > 100);
 }
 
+/// The same with serializable clients, whose commits are cut off and repeated.
+#[test]
+fn serializable_transactions_keep_their_promises() {
+    let duration = Duration::from_secs(20);
+    let options = Options { serializable: true, duration, ..Options::default() };
+    explore(&options, "--serializable --seconds 20", 4, |totals| {
+        let counts = totals.serializable;
+        let kinds = [counts.with_keys, counts.with_ranges, counts.with_later_id, counts.repeated];
+        kinds.iter().all(|count| *count > 100) && totals.clients_killed > 10 && totals.merges > 5
+    });
+    assert_one_history(&options);
+}
+
 /// The same with etcd's clients.
 #[test]
 fn etcd_keeps_its_promises() {

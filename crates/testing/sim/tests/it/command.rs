@@ -67,3 +67,10 @@ fn a_scenario_has_one_name() {
     assert!(several.contains("which one: test_split_recover_3b, "), "{several}");
     assert!(text("--scenario none_such").contains("there is no scenario 'none_such'"));
 }
+
+#[test]
+fn workloads_that_exclude_each_other_are_refused() {
+    let output = call("--serializable --backups");
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("have their own clients"));
+}

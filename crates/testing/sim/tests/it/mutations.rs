@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pontoon_sim::Broken;
-use pontoon_sim::cluster::{self, Mutation};
+use pontoon_sim::cluster::{self, Mutation, Options};
 use pontoon_sim::raft::{Rule, hunt};
 
 /// How long the hunt for one rule may take.
@@ -28,6 +28,18 @@ fn a_file_that_is_dropped_before_its_marks_is_found() {
     let hunt = cluster::hunt(Mutation::Store(base::rule::Rule::MarkBeforeDrop), LIMIT);
     let is_found = |broken: &Broken| broken.what.contains("dropped behind durable marks");
     assert!(hunt.found.as_ref().is_some_and(is_found), "{hunt}");
+}
+
+#[test]
+fn every_broken_rule_of_serializable_transactions_is_found() {
+    for rule in base::rule::Rule::OF_SERIALIZABLE {
+        let breaks = Some(Mutation::Serializable(*rule));
+        let duration = Duration::from_secs(20);
+        let options = Options { serializable: true, duration, breaks, ..Options::default() };
+        let found = (0..10).find_map(|seed| cluster::run_caught(seed, &options).err());
+        let is_stale = |broken: &Broken| broken.what.starts_with("serializability: StaleRead");
+        assert!(found.as_ref().is_some_and(is_stale), "{rule:?}: {found:?}");
+    }
 }
 
 #[test]

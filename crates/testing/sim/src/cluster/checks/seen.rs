@@ -21,6 +21,7 @@ use store::RegionView;
 use txn::mvcc::{Isolation, Key, ReadOptions, Value, Write, WriteKind};
 
 use super::fates::records_of;
+use crate::check::serializable::Version;
 use crate::cluster::platform::machine::Machine;
 
 /// A value that a read found, or none. Where it was taken out of a lock its commit timestamp is 0.
@@ -128,12 +129,29 @@ fn shown(snapshot: &dyn Snapshot, key: &Key, versions: &Versions, at: TimeStamp)
     if write.kind != WriteKind::Put || !write.passes_gc_fence(at) {
         return None;
     }
+    Some(Value { value: value_of(snapshot, key, write), commit_ts: *commit_ts })
+}
+
+/// The value of a put.
+fn value_of(snapshot: &dyn Snapshot, key: &Key, write: &Write) -> Bytes {
     let long = || snapshot.get(Cf::Default, &key.versioned_data(write.start_ts));
-    let value = match &write.short_value {
+    match &write.short_value {
         Some(value) => value.clone(),
         None => long().expect("readable").expect("a value lies where its record says"),
+    }
+}
+
+/// The committed puts and deletions of a region.
+pub(crate) fn versions_of(machine: &Machine, view: &RegionView) -> Vec<Version> {
+    let snapshot = machine.engine.snapshot();
+    let version = |(key, commit_ts, write): (Key, TimeStamp, Write)| Version {
+        key: key.user().clone(),
+        value: (write.kind == WriteKind::Put).then(|| value_of(&*snapshot, &key, &write)),
+        start_ts: write.start_ts,
+        commit_ts,
     };
-    Some(Value { value, commit_ts: *commit_ts })
+    let records = records_of(machine, view).into_iter();
+    records.filter(|(_, _, write)| write.kind.is_change()).map(version).collect()
 }
 
 fn check_key(

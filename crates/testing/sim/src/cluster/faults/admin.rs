@@ -10,7 +10,7 @@ use store::{RegionRequest, RegionView, ShardInput};
 use crate::cluster::plan::kinds::AdminKind;
 use crate::cluster::platform::{Slot, ms};
 use crate::cluster::workloads::raw::operations::split_key;
-use crate::cluster::workloads::txn::clients::some_key;
+use crate::cluster::workloads::txn::{clients, serializable};
 use crate::cluster::world::World;
 use crate::cluster::world::admin::{REGIONS_MAX, header_of};
 use crate::cluster::world::event::FaultEvent;
@@ -120,6 +120,10 @@ impl World {
         let keys = self.plan.keys;
         let range = &view.region.range;
         let txns = self.plan.txn.is_some();
+        let some_key = match self.plan.options.serializable {
+            true => serializable::some_key,
+            false => clients::some_key,
+        };
         let most = 1 + self.prng.below(2) as usize;
         let prng = &mut self.prng;
         let fits = |key: &Bytes| range.contains(key) && range.start != *key;

@@ -85,8 +85,10 @@ const AT_ONCE: Duration = Duration::from_micros(20);
 pub(crate) const DRIFT_PPM_MAX: i64 = 20_000;
 
 /// Transactional clients cost more than the other clients, so most seeds run without them.
-fn draws_transactions(options: &Options, prng: &mut Prng) -> bool {
-    options.transactions.unwrap_or_else(|| prng.one_in(4))
+fn draw_transactions(options: &Options, prng: &mut Prng) -> Option<TxnPlan> {
+    let draw = if options.serializable { TxnPlan::draw_serializable } else { TxnPlan::draw };
+    let wanted = options.transactions.unwrap_or_else(|| options.serializable || prng.one_in(4));
+    wanted.then(|| draw(prng))
 }
 
 /// One kind of fault in `chance`. Damaged files are drawn only beside another loss of stores, so
@@ -118,7 +120,7 @@ impl Plan {
         let faults = draw_faults(options, chance, prng);
         let drawn = Self {
             nodes: pick(prng, &[3, 3, 4, 5, 5]) as usize,
-            clients: 3 + prng.below(12) as usize,
+            clients: if options.serializable { 1 } else { 3 + prng.below(12) as usize },
             keys: pick(prng, &[4, 8, 16, 24]),
             think: ms(pick(prng, &[15, 40, 100, 300])),
             call_timeout: ms(if options.loss.is_some() { LOSSY_CALL_MS } else { CALL_MS }),
@@ -141,7 +143,7 @@ impl Plan {
             snapshot_delay: ms(pick(prng, &[1, 500, 4_000, 8_000])),
             members_stay: false,
             balances: true,
-            txn: draws_transactions(options, prng).then(|| TxnPlan::draw(prng)),
+            txn: draw_transactions(options, prng),
             shards: pick(prng, &[1, 2, 3, 8]) as usize,
             appliers: pick(prng, &[1, 2, 3, 8]) as usize,
             backups: None,

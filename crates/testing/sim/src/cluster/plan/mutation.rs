@@ -11,6 +11,8 @@ pub enum Mutation {
     Raft(raft::Rule),
     /// Of `txn`.
     Txn(rule::Rule),
+    /// Of serializable transactions.
+    Serializable(rule::Rule),
     /// Of backups, and of the history that garbage collection keeps.
     Backup(rule::Rule),
     /// Of etcd's API.
@@ -30,6 +32,7 @@ impl Mutation {
         let store = built(rule::Rule::OF_STORE).map(Self::Store);
         let raft = raft::Rule::ALL.into_iter().map(Self::Raft);
         let txn = built(rule::Rule::OF_TXN).map(Self::Txn);
+        let txn = txn.chain(built(rule::Rule::OF_SERIALIZABLE).map(Self::Serializable));
         let backup = built(rule::Rule::OF_BACKUP).map(Self::Backup);
         let etcd = built(rule::Rule::OF_ETCD).map(Self::Etcd);
         let feed = built(rule::Rule::OF_FEED).map(Self::Feed);
@@ -43,6 +46,7 @@ impl Mutation {
             Self::Store(rule) => format!("{rule:?}"),
             Self::Raft(rule) => format!("raft {rule:?}"),
             Self::Txn(rule) => format!("txn {rule:?}"),
+            Self::Serializable(rule) => format!("serializable {rule:?}"),
             Self::Backup(rule) => format!("backup {rule:?}"),
             Self::Etcd(rule) => format!("etcd {rule:?}"),
             Self::Feed(rule) => format!("feed {rule:?}"),
@@ -60,6 +64,7 @@ impl Breaking {
             Some(
                 Mutation::Store(broken)
                 | Mutation::Txn(broken)
+                | Mutation::Serializable(broken)
                 | Mutation::Backup(broken)
                 | Mutation::Etcd(broken)
                 | Mutation::Feed(broken)

@@ -33,6 +33,8 @@ pub struct Options {
     pub loss: Option<u64>,
     /// Whether there are transactional clients; `None`: the seed decides.
     pub transactions: Option<bool>,
+    /// The transactional clients are serializable, beside snapshot-isolated writers.
+    pub serializable: bool,
     /// Whether there are clients of etcd; `None`: the seed decides.
     pub etcd: Option<bool>,
     /// Whether the disks are encrypted; `None`: the seed decides.
@@ -67,6 +69,7 @@ impl Default for Options {
             think: None,
             loss: None,
             transactions: None,
+            serializable: false,
             etcd: None,
             encryption: None,
             unlogged: None,

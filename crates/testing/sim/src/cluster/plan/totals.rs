@@ -6,6 +6,7 @@ use std::fmt;
 use store::ShardInput;
 
 use super::kinds::{AdminKind, Fault};
+use crate::check::serializable::{Op, Transaction};
 
 /// Counts of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,6 +109,49 @@ pub struct Totals {
     pub backups: BackupCounts,
     /// The work of etcd's clients.
     pub etcd: EtcdCounts,
+    /// The work of serializable clients.
+    pub serializable: SerializableCounts,
+}
+
+/// Counts of the acknowledged commits in runs with serializable clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SerializableCounts {
+    /// Commits that had read single keys.
+    pub with_keys: u64,
+    /// Commits that had read ranges.
+    pub with_ranges: u64,
+    /// Commits whose id is above their snapshot.
+    pub with_later_id: u64,
+    /// Commits that were acknowledged more than once.
+    pub repeated: u64,
+}
+
+impl SerializableCounts {
+    pub(crate) fn count(&mut self, txn: &Transaction) {
+        self.with_keys += u64::from(txn.ops.iter().any(|op| matches!(op, Op::Get(..))));
+        self.with_ranges += u64::from(txn.ops.iter().any(|op| matches!(op, Op::Scan(..))));
+        self.with_later_id += u64::from(txn.id > txn.snapshot);
+        self.repeated += u64::from(txn.answers.len() > 1);
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.with_keys += other.with_keys;
+        self.with_ranges += other.with_ranges;
+        self.with_later_id += other.with_later_id;
+        self.repeated += other.repeated;
+    }
+}
+
+impl fmt::Display for SerializableCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { with_keys, with_ranges, with_later_id, repeated } = self;
+        write!(
+            f,
+            "serializable commits: with keys read {with_keys}, with ranges read {with_ranges}, \
+             with an id above the snapshot {with_later_id}, acknowledged again {repeated}"
+        )
+    }
 }
 
 /// Counts of runs with backups.
@@ -253,6 +297,7 @@ impl Totals {
         self.virtual_ms += other.virtual_ms;
         self.backups.add(&other.backups);
         self.etcd.add(&other.etcd);
+        self.serializable.add(&other.serializable);
         self.heal_ms = self.heal_ms.max(other.heal_ms);
         for (kind, (dones, all)) in &other.admin {
             let sum = self.admin.entry(kind).or_default();
@@ -336,6 +381,9 @@ impl fmt::Display for Totals {
             self.heal_ms as f64 / 1e3
         )?;
         self.fmt_transactions(f)?;
+        if self.serializable != SerializableCounts::default() {
+            writeln!(f, "{}", self.serializable)?;
+        }
         if self.backups.restored > 0 {
             writeln!(f, "{}", self.backups)?;
         }

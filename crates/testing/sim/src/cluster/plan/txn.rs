@@ -70,6 +70,13 @@ impl TxnPlan {
         if prng.one_in(2) { drawn.rough(prng) } else { drawn }
     }
 
+    /// Draws the plan for serializable clients. Their checker needs all versions. Their locks have
+    /// the default TTL, so frequent kills would keep most keys locked.
+    pub(crate) fn draw_serializable(prng: &mut Prng) -> Self {
+        let drawn = Self::draw(prng);
+        Self { version_life: Duration::ZERO, kill_interval: drawn.kill_interval * 4, ..drawn }
+    }
+
     /// A variant of the plan with high contention: few keys, short-lived locks, late requests,
     /// timestamps without gaps. Each condition alone is harmless.
     fn rough(self, prng: &mut Prng) -> Self {

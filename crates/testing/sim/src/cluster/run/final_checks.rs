@@ -12,6 +12,8 @@ use storage::keys;
 use store::RegionView;
 use txn::mvcc::Reader;
 
+use crate::check::serializable::Version;
+use crate::cluster::checks::seen::versions_of;
 use crate::cluster::checks::{hash_live, hash_region, region_on_disk};
 use crate::cluster::nodes::Boot;
 use crate::cluster::platform::Slot;
@@ -39,6 +41,13 @@ impl World {
         let leaders: Vec<_> = led.iter().map(|(slot, view)| (machine(slot), &**view)).collect();
         self.fates.check(&mut self.floors, &leaders);
         self.seen.check(self.fates.safe_point(), &leaders);
+    }
+
+    /// The versions of all transactional keys, as the leaders store them.
+    pub(super) fn stored_versions(&self) -> Vec<Version> {
+        let led = self.led().expect("the cluster is healthy");
+        let led = led.into_values().filter(|(_, view)| !view.region.id.is_system());
+        led.flat_map(|(slot, view)| versions_of(&self.nodes[slot].machine, &view)).collect()
     }
 
     /// Where messages are to be lost all the time, they were.

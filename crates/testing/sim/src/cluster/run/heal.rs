@@ -59,6 +59,10 @@ impl Simulation {
         self.workloads.txn.begin_audit(&mut self.world);
         self.until_well(self.world.now() + AUDIT_LIMIT);
         self.world.check_no_locks();
+        if self.world.plan.options.serializable {
+            let versions = self.world.stored_versions();
+            self.workloads.txn.history.check(&versions, &mut self.world.totals);
+        }
     }
 
     /// All stays well for a while, and is looked at.

@@ -57,6 +57,7 @@ impl World {
                     self.moment(slot, Moment::Read(region));
                 }
             }
+            Parsed::Validation => self.moment(slot, Moment::Read(region)),
             Parsed::Read(from, read, wanted) => {
                 self.totals.txn_reads += 1;
                 self.totals.txn_past_reads += u64::from(matches!(from, ReadFrom::Past(_)));
@@ -151,6 +152,8 @@ const REQUESTS: Requests = Requests { api: ApiVersion::V1 };
 /// A parsed request.
 enum Parsed {
     Command(Command),
+    /// Of a serializable commit. It is checked by its effect on the history.
+    Validation,
     Read(ReadFrom, txn::mvcc::ReadOptions, ReadKeys),
 }
 
@@ -177,6 +180,7 @@ fn parse(
         StoreRequest::KvResolveLock(request) => {
             Command::Resolve(REQUESTS.resolve(context, request)?)
         }
+        StoreRequest::RawCoprocessor(_) => return Ok(Parsed::Validation),
         request => return parse_read(context, request),
     };
     Ok(Parsed::Command(command))

@@ -121,7 +121,7 @@ impl Worker {
         }
     }
 
-    async fn rest(&mut self) {
+    pub(super) async fn rest(&mut self) {
         let think = self.think.as_micros() as u64;
         let pause = think / 2 + self.prng.below(think + 1);
         self.db.link().wait(Duration::from_micros(pause)).await;
@@ -151,7 +151,7 @@ impl Worker {
         }
     }
 
-    fn options(&mut self) -> (Style, TxnOptions) {
+    pub(super) fn options(&mut self) -> (Style, TxnOptions) {
         let pessimistic = self.prng.one_in(2);
         let (style, options) = match pessimistic {
             true => (Style::Locking, TxnOptions::pessimistic()),
@@ -176,7 +176,7 @@ impl Worker {
     }
 
     /// From now on it reads at the leaders, or at any replica.
-    fn read_somewhere(&mut self) {
+    pub(super) fn read_somewhere(&mut self) {
         let anywhere = self.anywhere > 0 && self.prng.one_in(self.anywhere);
         self.db.link().read_from(if anywhere { Route::Replica } else { Route::Leader });
     }

@@ -9,6 +9,7 @@
 
 pub(crate) mod clients;
 mod link;
+pub(crate) mod serializable;
 
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ use client::{Db, DbOptions};
 
 use self::clients::Worker;
 use self::link::SimLink;
+use self::serializable::{Client, History};
 use crate::cluster::checks::recorder::Recorder;
-use crate::cluster::platform::executor::Owner;
+use crate::cluster::platform::executor::{Owner, TaskFuture};
 use crate::cluster::world::World;
 use crate::cluster::world::event::{ClientEvent, Event};
 
@@ -28,6 +30,8 @@ const PATIENCE: Duration = Duration::from_secs(8);
 #[derive(Default)]
 pub(crate) struct TxnClients {
     recorder: Recorder,
+    /// Empty unless the clients are serializable.
+    pub(crate) history: History,
 }
 
 impl TxnClients {
@@ -55,13 +59,8 @@ impl TxnClients {
 
     fn worker(&mut self, world: &mut World, client: usize) -> Option<Worker> {
         let plan = world.plan.txn?;
-        let nodes = world.nodes.len();
-        let seed = world.prng.next_u64();
-        let link = SimLink::new(world.executor.port(Owner::Client(client)), nodes, seed);
-        let patience = if world.healing { Duration::from_secs(60) } else { PATIENCE };
-        let options = DbOptions { patience, ..DbOptions::default() };
         Some(Worker {
-            db: Db::new(link, options),
+            db: connect(world, client),
             recorder: self.recorder.clone(),
             prng: world.prng.fork(),
             think: world.plan.think.min(plan.think_max),
@@ -73,9 +72,14 @@ impl TxnClients {
     }
 
     fn begin_worker(&mut self, world: &mut World, client: usize) {
-        if let Some(worker) = self.worker(world, client) {
-            world.executor.spawn(Owner::Client(client), Box::pin(worker.live()));
-        }
+        let Some(worker) = self.worker(world, client) else { return };
+        let task: TaskFuture = if world.plan.options.serializable {
+            let other_db = connect(world, client);
+            Box::pin(Client { worker, other_db, history: self.history.clone() }.run())
+        } else {
+            Box::pin(worker.live())
+        };
+        world.executor.spawn(Owner::Client(client), task);
     }
 
     /// Kills a client in the middle of its work and starts a replacement.
@@ -109,7 +113,7 @@ impl TxnClients {
 
     /// The histories of transactions are judged.
     pub(crate) fn check(&mut self, world: &mut World) {
-        if world.plan.txn.is_none() {
+        if world.plan.txn.is_none() || world.plan.options.serializable {
             return;
         }
         let figures = self.recorder.check();
@@ -120,4 +124,13 @@ impl TxnClients {
         totals.sums = figures.sums;
         totals.txns_late = figures.late;
     }
+}
+
+fn connect(world: &mut World, client: usize) -> Db<SimLink> {
+    let nodes = world.nodes.len();
+    let seed = world.prng.next_u64();
+    let link = SimLink::new(world.executor.port(Owner::Client(client)), nodes, seed);
+    let patience = if world.healing { Duration::from_secs(60) } else { PATIENCE };
+    let options = DbOptions { patience, ..DbOptions::default() };
+    Db::new(link, options)
 }
