@@ -5,6 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::roles::Right;
+use crate::shown::ShownKey;
 
 /// So much of a key stands in a refusal.
 const SHOWN_KEY_BYTES: usize = 100;
@@ -103,10 +104,12 @@ impl fmt::Display for Denied {
             Lack::Keys { verb, start, end } => {
                 write!(f, "may not {verb} ")?;
                 match end {
-                    None => write!(f, "the key {}", Shown(start)),
+                    None => write!(f, "the key {}", shown(start)),
                     Some(end) if end.is_empty() && start.is_empty() => write!(f, "all keys"),
-                    Some(end) if end.is_empty() => write!(f, "all keys from {}", Shown(start)),
-                    Some(end) => write!(f, "all keys from {} to {}", Shown(start), Shown(end)),
+                    Some(end) if end.is_empty() || shown(end).ends_keyspace_of(&shown(start)) => {
+                        write!(f, "all keys from {}", shown(start))
+                    }
+                    Some(end) => write!(f, "all keys from {} to {}", shown(start), shown(end)),
                 }
             }
         }
@@ -115,11 +118,6 @@ impl fmt::Display for Denied {
 
 impl std::error::Error for Denied {}
 
-struct Shown<'a>(&'a [u8]);
-
-impl fmt::Display for Shown<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shown, rest) = self.0.split_at(self.0.len().min(SHOWN_KEY_BYTES));
-        write!(f, "\"{}\"{}", shown.escape_ascii(), if rest.is_empty() { "" } else { "..." })
-    }
+fn shown(key: &[u8]) -> ShownKey {
+    ShownKey::new(key).cut(SHOWN_KEY_BYTES)
 }

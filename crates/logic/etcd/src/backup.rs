@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base::Readable;
 use bytes::Bytes;
 use prost::Message;
 use proto::kvrpcpb::KvPair;
@@ -234,7 +235,7 @@ impl Adoption<'_> {
         let store = &self.draft.keys.store;
         if let Some(own) = self.draft.now(&kv.key) {
             if own.value_len() != kv.value.len() || self.draft.values.value(own) != kv.value {
-                let key = kv.key.escape_ascii();
+                let key = Readable::new(&kv.key);
                 let text =
                     format!("not restored, as the cluster has its own: etcd's key \"{key}\"");
                 self.plan.reply.notices.push(text);

@@ -5,6 +5,7 @@
 //! A key may name a lease that is not there: the command grants the leases last, so that none runs
 //! out meanwhile.
 
+use base::Readable;
 use bytes::Bytes;
 use proto::mvccpb::KeyValue;
 use proto::pontoonpb::{ControlResponse, FillBegin};
@@ -42,7 +43,7 @@ impl EtcdKeys {
             return refuse(format!("{} is no revision to go on from", begin.revision));
         }
         if let Some(key) = self.first_key(is_local) {
-            let key = key.escape_ascii();
+            let key = Readable::new(&key[..]);
             return refuse(format!("the cluster has etcd keys already, such as \"{key}\""));
         }
         let overhead = begin.count.saturating_mul(EVENT_BYTES as u64);
@@ -85,7 +86,7 @@ impl EtcdKeys {
         }
         let mut places = Places::default();
         for kv in kvs {
-            let (key, deleted) = (kv.key.escape_ascii(), kv.version == 0);
+            let (key, deleted) = (Readable::new(&kv.key), kv.version == 0);
             let is_put = kv.version > 0 && (1..=kv.mod_revision).contains(&kv.create_revision);
             if kv.key.is_empty() || !(is_put || deleted) || kv.mod_revision > store.compacted {
                 return refuse(format!("key \"{key}\" has revisions that do not fit the restore"));

@@ -3,12 +3,13 @@
 //! Some errors reach a client only as text, in `abort` or `retryable`. There TiKV writes the name
 //! of its error, and programs search for that name: so our texts begin with it.
 
-use base::TimeStamp;
+use base::{Readable, TimeStamp};
 use bytes::Bytes;
 use storage::engine::{Cf, EngineError};
 use thiserror::Error;
 
 use crate::RequestError;
+use crate::api_version::TXN_PREFIX;
 use crate::mutation::Assertion;
 use crate::records::{BadRecord, Key, Lock, LockKind, MvccInfo};
 use crate::wait_for::WaitFor;
@@ -97,20 +98,20 @@ impl From<KeyError> for TxnError {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum KeyError {
     /// Another transaction's lock is in the way.
-    #[error("key {:?} is locked by {}", .0.key, .0.lock.start_ts)]
+    #[error("key {} is locked by {}", shown(&.0.key), .0.lock.start_ts)]
     Locked(LockInfo),
     /// Another transaction wrote the key in between, or this transaction is rolled back.
-    #[error("WriteConflict: write conflict ({:?}) of {} with {} on {:?}", .0.reason,
-        .0.start_ts, .0.conflict_ts, .0.key)]
+    #[error("WriteConflict: write conflict ({:?}) of {} with {} on {}", .0.reason,
+        .0.start_ts, .0.conflict_ts, shown(&.0.key))]
     Conflict(Conflict),
     /// The key has a value although it must not.
-    #[error("key {key:?} already exists")]
+    #[error("key {} already exists", shown(key))]
     AlreadyExist {
         /// User form.
         key: Bytes,
     },
     /// Waiting for the lock would close a cycle.
-    #[error("deadlock of {} on {:?}", .0.lock_ts, .0.lock_key)]
+    #[error("deadlock of {} on {}", .0.lock_ts, shown(&.0.lock_key))]
     Deadlock(DeadlockFound),
     /// A reader has pushed the lower bound of the commit timestamp.
     #[error("commit of {start_ts} at {attempted_commit_ts} must be at {min_commit_ts} or later")]
@@ -125,7 +126,7 @@ pub enum KeyError {
         min_commit_ts: TimeStamp,
     },
     /// Neither lock nor record of the transaction on its primary.
-    #[error("transaction {start_ts} not found on {primary:?}")]
+    #[error("transaction {start_ts} not found on {}", shown(primary))]
     TxnNotFound {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -133,7 +134,7 @@ pub enum KeyError {
         primary: Bytes,
     },
     /// The client's assertion about the key's existence is false.
-    #[error("assertion {assertion:?} of {start_ts} fails on {key:?}")]
+    #[error("assertion {assertion:?} of {start_ts} fails on {}", shown(key))]
     AssertionFailed {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -147,11 +148,11 @@ pub enum KeyError {
         existing_commit_ts: TimeStamp,
     },
     /// The key's lock names another primary.
-    #[error("the primary of {} is {:?}", .0.lock.start_ts, .0.lock.primary)]
+    #[error("the primary of {} is {}", .0.lock.start_ts, shown(&.0.lock.primary))]
     PrimaryMismatch(LockInfo),
     /// The lock to be committed is not there. The text contains `TxnLockNotFound`: clients search
     /// for it.
-    #[error("TxnLockNotFound: no lock of {start_ts} on {key:?} to commit at {commit_ts}")]
+    #[error("TxnLockNotFound: no lock of {start_ts} on {} to commit at {commit_ts}", shown(key))]
     LockNotFound {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -244,7 +245,10 @@ pub struct DeadlockFound {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Abort {
     /// A rollback came too late.
-    #[error("Committed: transaction {start_ts} is already committed at {commit_ts} on {key:?}")]
+    #[error(
+        "Committed: transaction {start_ts} is already committed at {commit_ts} on {}",
+        shown(key)
+    )]
     Committed {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -254,7 +258,7 @@ pub enum Abort {
         key: Bytes,
     },
     /// A prewrite relied on a pessimistic lock that is gone and cannot be had again.
-    #[error("PessimisticLockNotFound: pessimistic lock of {start_ts} on {key:?} not found")]
+    #[error("PessimisticLockNotFound: pessimistic lock of {start_ts} on {} not found", shown(key))]
     PessimisticLockNotFound {
         /// Of the transaction.
         start_ts: TimeStamp,
@@ -263,8 +267,9 @@ pub enum Abort {
     },
     /// The transaction that wants a pessimistic lock is rolled back on the key.
     #[error(
-        "PessimisticLockRolledBack: transaction {start_ts} was rolled back on {key:?}, it gets no \
-         pessimistic lock"
+        "PessimisticLockRolledBack: transaction {start_ts} was rolled back on {}, it gets no \
+         pessimistic lock",
+        shown(key)
     )]
     PessimisticLockRolledBack {
         /// Of the transaction.
@@ -274,8 +279,9 @@ pub enum Abort {
     },
     /// The transaction's own lock is of the other kind than the request allows.
     #[error(
-        "LockTypeNotMatch: the lock of {start_ts} on {key:?} is {found:?}, which the request does \
-         not allow"
+        "LockTypeNotMatch: the lock of {start_ts} on {} is {found:?}, which the request does \
+         not allow",
+        shown(key)
     )]
     LockType {
         /// Of the transaction.
@@ -320,6 +326,17 @@ pub enum Abort {
     /// A key that must not be written in this store's mode, or is too long.
     #[error("{}", .0.for_transactions())]
     Key(#[from] RequestError),
+}
+
+/// A key as its user wrote it, in the form of permission errors. Clients take keys from the fields
+/// of an error, never from its text.
+fn shown(key: &[u8]) -> String {
+    match key {
+        [TXN_PREFIX, 0, high, low, key @ ..] => {
+            format!("\"{}\" in keyspace {}", Readable::new(key), u16::from_be_bytes([*high, *low]))
+        }
+        _ => format!("\"{}\"", Readable::new(key)),
+    }
 }
 
 impl RequestError {

@@ -14,6 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use access::ShownKey;
 use base::KeyRange;
 use bytes::Bytes;
 use prost::Message;
@@ -256,7 +257,7 @@ fn check(start: &Bytes, applied: &[&PlacementRule]) -> Result<(), String> {
     };
     let from = || match start.is_empty() {
         true => "the first keys".to_owned(),
-        false => format!("the keys from {} on", start.escape_ascii()),
+        false => format!("the keys from {} on", ShownKey::of_border(start)),
     };
     if count(|role| matches!(role, RuleRole::Leader | RuleRole::Voter)) == 0 {
         return Err(format!("no rule would ask for a voter that can lead for {}", from()));

@@ -7,6 +7,7 @@
 //!
 //! The timeouts of operators are in `controller`.
 
+use access::ShownKey;
 use base::{Epoch, Peer, PeerId, PeerRole, RegionId, StoreId};
 use bytes::Bytes;
 
@@ -156,7 +157,9 @@ fn split(region: &RegionInfo, began: Epoch, keys: &[Bytes]) -> Next {
     }
     let range = region.range();
     match keys.iter().find(|key| !range.contains(key) || **key == range.start) {
-        Some(key) => Next::Failed(format!("key {key:?} is not inside of the region")),
+        Some(key) => {
+            Next::Failed(format!("key {} is not inside of the region", ShownKey::of_border(key)))
+        }
         None => Next::Step(Step::Split(keys.to_vec())),
     }
 }

@@ -48,7 +48,7 @@ fn the_default_rule_is_made_of_settings_and_makes_them() {
     let only = PlacementRule { group: "pd".into(), ..rule("default", RuleRole::Voter, 2, "", &[]) };
     let first = PlacementRule { end: "m".into(), ..only.clone() };
     let error = change(&mut host, &put(first)).unwrap_err();
-    assert!(error.contains("for the keys from m on"), "{error}");
+    assert!(error.contains("for the keys from \"m\" on"), "{error}");
     let other = rule("all", RuleRole::Voter, 1, "", &[]);
     change(&mut host, &put(other)).unwrap();
     change(&mut host, &[RuleChange::Remove("pd".into(), "default".into())]).unwrap();
