@@ -2,7 +2,8 @@
 
 pub(crate) const PONTOON: &str = "Examples:
   pontoon start                             a node on ./pontoon-data, at 127.0.0.1:2379
-  pontoon shell -e 'put hello world' -e 'get hello'
+  pontoon put hello world
+  pontoon get hello
   pontoon import users.csv
   pontoon ctl health
   pontoon help import                       the flags and examples of a command";

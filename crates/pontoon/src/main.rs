@@ -13,13 +13,16 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use mimalloc::sys::mi_option_arena_purge_min_size;
-use pontoon::commands::{self, CommandError, bench, config, ctl, data, dev, shell, start, watch};
+use pontoon::commands::{
+    self, CommandError, bench, config, ctl, data, dev, keys, shell, start, watch,
+};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The commands that are clients of a cluster.
-const TOOLS: [&str; 6] = ["shell", "import", "export", "watch", "ctl", "bench"];
+const TOOLS: [&str; 10] =
+    ["get", "put", "delete", "scan", "shell", "import", "export", "watch", "ctl", "bench"];
 
 /// A distributed, transactional key-value store for the clients of TiKV.
 #[derive(Debug, Parser)]
@@ -37,6 +40,14 @@ enum Command {
     /// Run a cluster of several nodes on this machine, to try things out.
     #[command(after_help = examples::DEV)]
     Dev(dev::DevArgs),
+    /// Print the value of a key.
+    Get(keys::GetArgs),
+    /// Write a key.
+    Put(keys::PutArgs),
+    /// Delete keys.
+    Delete(keys::DeleteArgs),
+    /// Print the keys of a prefix or a range, with their values.
+    Scan(keys::ScanArgs),
     /// Read and write by hand.
     Shell(shell::ShellLine),
     /// Write the rows of a CSV, TSV or JSON lines file into a cluster.
@@ -123,6 +134,10 @@ fn run(command: &Command) -> Result<(), CommandError> {
     match command {
         Command::Start(args) => start::run(args),
         Command::Dev(args) => dev::run(args),
+        Command::Get(args) => keys::get(args),
+        Command::Put(args) => keys::put(args),
+        Command::Delete(args) => keys::delete(args),
+        Command::Scan(args) => keys::scan(args),
         Command::Shell(args) => shell::run_line(args),
         Command::Import(args) => data::import(args),
         Command::Export(args) => data::export(args),

@@ -1,7 +1,7 @@
 //! Tools for a running cluster: the commands of the binary that need no node in their process.
 //!
 //! ```text
-//!   shell, watch, bench ──▶ client ── gRPC ──▶ any node, of Pontoon or TiKV
+//!   keys, shell, watch, bench ──▶ client ── gRPC ──▶ any node, of Pontoon or TiKV
 //!   ctl ─────▶ client::remote ── HTTP ──▶ the nodes of a cluster
 //!     ├─ etcd ── gRPC ──▶ the placement driver's leader
 //!     └─ backup ─┬─▶ the jobs of crate backup ── gRPC ──▶ stores
@@ -21,7 +21,9 @@ pub mod ctl;
 pub mod data;
 mod etcd;
 mod flags;
+pub mod keys;
 mod keyspaces;
+mod kind;
 mod login;
 mod moment;
 mod outage;

@@ -13,7 +13,7 @@ mod systemd;
 mod version;
 
 pub use tools::{
-    CommandError, TlsArgs, bench, complain, ctl, data, flag_error, log_in, say, shell, user_flag,
-    watch,
+    CommandError, TlsArgs, bench, complain, ctl, data, flag_error, keys, log_in, say, shell,
+    user_flag, watch,
 };
 pub use version::version;

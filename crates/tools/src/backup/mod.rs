@@ -30,7 +30,7 @@ use self::flags::{Look, Shared};
 use self::show::Screen;
 pub(crate) use self::show::{megabytes, one_line};
 use crate::moment::read_moment;
-use crate::shell::{quote, read_key};
+use crate::shell::{quote, read_border, read_key};
 use crate::{CommandError, TlsArgs};
 
 /// How long a storage may fail, unless `--timeout` says otherwise. TiKV tries about as long.
@@ -94,7 +94,7 @@ impl<'a> Session<'a> {
             storage_patience: self.places.patience,
             bytes_a_second: limit.map_or(0, |megabytes| megabytes * 1_000_000),
             through_command: self.flags.through_command,
-            show_key: quote,
+            show_key: |key| access::ShownKey::new(key).to_string(),
             ..JobOptions::default()
         };
         let cluster = Arc::new(GrpcCluster::new(link, patience));
@@ -268,7 +268,7 @@ fn read_bound(text: &str) -> Result<Vec<u8>, CommandError> {
             quote(&border),
             text.as_bytes()[0]
         ))),
-        None => read_key(text, false),
+        None => read_border(text, false),
     }
 }
 

@@ -1,13 +1,14 @@
 //! Changes: an operator is given to the placement driver, which leads the region there step by
 //! step; this waits for the end and says what it was.
 
+use access::ShownKey;
 use base::codec;
 use client::remote::http::{HttpFailure, refusal};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Repeat, list, name_of, number, text};
-use super::show::{print, table_of};
-use crate::shell::{parse_hex, quote, read_key, to_hex};
+use super::show::{print, table_of, table_of_parts};
+use crate::shell::{parse_hex, read_border, to_hex};
 use crate::{CommandError, complain};
 
 /// A placement driver that has just begun has heard of its region after so many looks.
@@ -65,7 +66,7 @@ pub(super) struct Border {
 
 pub(super) fn border(key: &str, hex: bool, txn: bool) -> Result<Border, CommandError> {
     let text = key;
-    let key = read_key(text, hex)?;
+    let key = read_border(text, hex)?;
     if key.is_empty() {
         let why = "nothing can be split at the empty key";
         return Err(CommandError::new(format!("key {text}: {why}")));
@@ -116,10 +117,8 @@ pub(super) async fn split(
         let parts = list(&parts["regions"]);
         let begins = |part: &&Value| text_of(&part["start_key"]).eq_ignore_ascii_case(&to_hex(key));
         if parts.len() >= 2 && parts.iter().any(|part| begins(&part)) {
-            let decoded = codec::decode_bytes(key).filter(|_| base::is_border(key));
-            let user_key = decoded.map_or_else(|| key.to_vec(), |(key, _)| key);
-            print(&format!("region {region} is cut at {}\n", quote(&user_key)))?;
-            return print(&table_of(parts.iter()));
+            print(&format!("region {region} is cut at {}\n", ShownKey::of_border(key)))?;
+            return print(&table_of_parts(parts));
         }
         cluster.check_time(|| "the new region has not reported yet".to_owned())?;
         cluster.pause().await;

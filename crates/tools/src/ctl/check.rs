@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::change::ask_leader;
 use super::cluster::{Cluster, list, name_of, number, text};
-use super::show::{print, print_json};
+use super::show::{keys, print, print_json};
 use crate::CommandError;
 use crate::table::Table;
 
@@ -39,9 +39,8 @@ pub(super) async fn run(
     for (region, checked) in &regions {
         bad += usize::from(!checked.otherwise.is_empty());
         for range in list(&checked.hash["left_out"]) {
-            let (start, end) = (text(&range["start_key"]), text(&range["end_key"]));
-            let name = name_of(*region);
-            notes += &format!("region {name}: left out after UnsafeDestroyRange: {start}..{end}\n");
+            let (name, range) = (name_of(*region), keys(range));
+            notes += &format!("region {name}: left out after UnsafeDestroyRange: {range}\n");
         }
         table.row(vec![
             name_of(*region),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use access::ShownKey;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use super::cluster::{Cluster, list, name_of, number, text};
 use super::set::nodes_among;
 use super::show::{print, print_json};
 use crate::CommandError;
-use crate::shell::{parse_hex, quote};
+use crate::shell::parse_hex;
 
 /// A file that was just found is examined and reported within so many looks, unless it is large.
 const LOOKS_MAX: u32 = 30;
@@ -160,12 +161,12 @@ fn range_line(range: &Value) -> String {
     format!("    {keys} in region {}: {fate}\n", name_of(number(&range["region_id"])))
 }
 
-/// A key in hex as the shell writes keys. A hidden key stays hidden, and a marked key marked.
+/// A key in hex as its user wrote it. A hidden key stays hidden, and a marked key marked.
 fn key(told: &str) -> String {
     let marked = told.strip_prefix('\u{2039}').and_then(|rest| rest.strip_suffix('\u{203a}'));
     match (parse_hex(marked.unwrap_or(told)), marked) {
-        (Some(key), Some(_)) => format!("\u{2039}{}\u{203a}", quote(&key)),
-        (Some(key), None) => quote(&key),
+        (Some(key), Some(_)) => format!("\u{2039}{}\u{203a}", ShownKey::new(&key)),
+        (Some(key), None) => ShownKey::new(&key).to_string(),
         (None, _) => told.to_owned(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use access::ShownKey;
 use base::StoreId;
 use client::remote::http::refusal;
 use serde_json::{Value, json};
@@ -72,6 +73,20 @@ pub(super) fn table_with<'a>(
     regions: impl Iterator<Item = &'a Value>,
     missing: &[StoreId],
 ) -> String {
+    region_table(regions, missing, keys)
+}
+
+/// The result of a split has the exact borders: they tell whether the key was encoded, and
+/// scripts read them.
+pub(super) fn table_of_parts(parts: &[Value]) -> String {
+    region_table(parts.iter(), &[], |region| range_of(region, quote))
+}
+
+fn region_table<'a>(
+    regions: impl Iterator<Item = &'a Value>,
+    missing: &[StoreId],
+    keys: fn(&Value) -> String,
+) -> String {
     let mut table = Table::new(&[
         "region",
         "keys",
@@ -139,9 +154,13 @@ fn epoch(region: &Value) -> String {
     format!("{}/{}", number(&region["epoch"]["conf_ver"]), number(&region["epoch"]["version"]))
 }
 
-/// `[first, last)` as they can be given to `ctl split`.
+/// `[first, last)` as people wrote them, and as they can be given to `ctl split`.
 pub(super) fn keys(region: &Value) -> String {
-    let key = |key: &Value| quote(&parse_hex(key.as_str().unwrap_or("")).unwrap_or_default());
+    range_of(region, |border| ShownKey::of_border(border).to_string())
+}
+
+fn range_of(region: &Value, show: fn(&[u8]) -> String) -> String {
+    let key = |key: &Value| show(&parse_hex(key.as_str().unwrap_or("")).unwrap_or_default());
     let end = match region["end_key"].as_str() {
         Some("") | None => "end".to_owned(),
         Some(_) => key(&region["end_key"]),

@@ -15,6 +15,7 @@ mod leases;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base::Readable;
 use bytes::Bytes;
 use client::remote::Placement;
 use etcd_snapshot::is_local;
@@ -172,7 +173,8 @@ async fn compare(
     page: &[KeyValue],
 ) -> Result<(), Stop> {
     let differs = |key: &Bytes| {
-        let text = format!("key \"{}\" in the cluster is not as in the file", key.escape_ascii());
+        let text =
+            format!("key \"{}\" in the cluster is not as in the file", Readable::new(&key[..]));
         Err(Stop::Refused(text))
     };
     let mut wanted = page.iter().filter(|kv| kv.version > 0);

@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use access::ShownKey;
 use base::KeyRange;
 
 use crate::CommandError;
@@ -186,7 +187,15 @@ pub(crate) fn prefix_range(prefix: &[u8]) -> KeyRange {
     KeyRange::new(prefix.to_vec(), end)
 }
 
-/// A key as `ctl regions` writes it, with or without quotes, or hex digits.
+/// A key as `ctl regions` writes it: as for [`read_key`], but its keyspace may follow.
+pub(crate) fn read_border(text: &str, hex: bool) -> Result<Vec<u8>, CommandError> {
+    match ShownKey::split_keyspace(text) {
+        Some((key, prefix)) => Ok([prefix.to_vec(), read_key(key, hex)?].concat()),
+        None => read_key(text, hex),
+    }
+}
+
+/// A key as the shell writes it, with or without quotes, or hex digits.
 pub fn read_key(key: &str, hex: bool) -> Result<Vec<u8>, CommandError> {
     let bad = |why: &str| CommandError::new(format!("key {key}: {why}"));
     let bytes = if hex {

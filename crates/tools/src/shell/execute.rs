@@ -1,5 +1,6 @@
 //! Carries out commands, and shows the cluster and the help.
 
+use access::ShownKey;
 use bytes::Bytes;
 use client::remote::{GrpcLink, Placement, RegionInfo};
 use client::{Db, Keys, Txn};
@@ -126,7 +127,8 @@ impl<'a> Session<'a> {
         let region = &info.region;
         let bound = |key: &Bytes, none: &str| match key.is_empty() {
             true => none.to_owned(),
-            false => self.out.show(key),
+            false if self.out.hex => self.out.show(key),
+            false => ShownKey::of_border(key).to_string(),
         };
         let epoch = region.region_epoch.as_ref();
         let epoch = epoch.map_or("?".into(), |e| format!("{}/{}", e.conf_ver, e.version));

@@ -14,6 +14,7 @@ use serde_json::json;
 use super::escape::quote;
 use super::execute::{Next, Session};
 use super::output::shorten;
+use crate::kind::Kind;
 use crate::{CommandError, complain};
 
 /// Keys that a count reads at once.
@@ -32,10 +33,26 @@ fn tell_if_empty(start: &[u8], end: &[u8]) {
 
 impl Session<'_> {
     async fn value_of(&self, key: &[u8]) -> Result<Option<Bytes>, CommandError> {
-        Ok(match &self.txn {
+        let value = match &self.txn {
             Some(txn) => txn.get(key).await?,
             None => self.db().raw().get(key).await?,
-        })
+        };
+        if value.is_none() {
+            self.tell_of_other_kind(key).await;
+        }
+        Ok(value)
+    }
+
+    /// The hint for a missing key goes to standard error, since scripts read standard output.
+    pub(super) async fn tell_of_other_kind(&self, key: &[u8]) {
+        let (other, hint) = match self.txn {
+            Some(_) => (Kind::Raw, "a raw key: read it outside of a transaction"),
+            None if self.connection.version == ApiVersion::V1Ttl => return,
+            None => (Kind::Transactional, "a transactional key: read it after `begin`"),
+        };
+        if other.has_key(&self.db(), key).await {
+            complain(format_args!("pontoon: {} exists as {hint}", quote(key)));
+        }
     }
 
     pub(super) async fn get(&mut self, keys: &[Bytes]) -> Result<(), CommandError> {
@@ -193,6 +210,9 @@ impl Session<'_> {
     pub(super) async fn ttl(&mut self, key: &[u8]) -> Result<(), CommandError> {
         self.refuse_in_txn("ttl")?;
         let ttl_s = self.db().raw().ttl(key).await?;
+        if ttl_s.is_none() {
+            self.tell_of_other_kind(key).await;
+        }
         let text = match ttl_s {
             None => "(not found)".to_owned(),
             Some(0) => "never expires".to_owned(),

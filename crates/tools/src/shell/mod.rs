@@ -34,7 +34,7 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Editor};
 
 pub use command::{COMMANDS, Command, Group, Usage, find, read};
-pub(crate) use escape::{HEX_MARK, marked_digits, prefix_range, text_or_hex};
+pub(crate) use escape::{HEX_MARK, marked_digits, prefix_range, read_border, text_or_hex};
 pub use escape::{Word, parse_hex, quote, read_key, split, to_hex};
 
 use super::connection::Connection;

@@ -78,6 +78,9 @@ impl Session<'_> {
         let txn = self.txn.as_mut().ok_or_else(none_begun)?;
         let found = txn.lock_for_update(keys).await?;
         for key in keys {
+            if !found.contains_key(key) {
+                self.tell_of_other_kind(key).await;
+            }
             self.out.pair(key, found.get(key))?;
         }
         Ok(())

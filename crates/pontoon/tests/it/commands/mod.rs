@@ -12,6 +12,7 @@ mod etcd_restore;
 mod founding;
 mod gathering;
 mod incident;
+mod keys;
 mod live;
 pub(crate) mod node;
 mod range_deletions;
@@ -60,7 +61,7 @@ fn wrong_flags_are_one_line() {
         (&["start", "--cores", "0"], "1 to 1024"),
         (&["dev", "--nodes", "0"], "--nodes"),
         (&["dev", "--listen", "0.0.0.0:0"], "--listen 0.0.0.0:0"),
-        (&[], "a command is missing: start, dev, shell, import"),
+        (&[], "a command is missing: start, dev, get, put, delete, scan, shell, import"),
     ] {
         let error = refusal(args, pontoon(args));
         assert!(error.contains(named), "{args:?}: {error}");

@@ -67,8 +67,8 @@ fn keyspaces_keep_their_keys_apart_and_a_folder_its_version() {
     let node = Node::start(folder.path(), &[]);
     assert_eq!(shell(&node, &[], &["count", "use shop", "scan \"\""]), "0\nok\n\"a\"  \"1\"\n");
     let region = |line| ctl(&node, line).split_once('[').expect("a range").1.to_owned();
-    assert!(region("locate a --keyspace shop").starts_with(r#""r\x00\x00\x01"#));
-    assert!(region("locate b --keyspace shop --txn").starts_with(r#""x\x00\x00\x01"#));
+    assert!(region("locate a --keyspace shop").starts_with(r#""" in raw keyspace 1,"#));
+    assert!(region("locate b --keyspace shop --txn").starts_with(r#""" in keyspace 1,"#));
     assert!(ctl(&node, "keyspaces disable shop").contains("shop DISABLED"));
     let args = ["shell", "--addr", node.address(), "--keyspace", "shop", "-e", "get a"];
     assert!(refusal(&args, pontoon(&args)).contains("is DISABLED"));

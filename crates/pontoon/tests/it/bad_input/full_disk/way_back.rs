@@ -254,7 +254,7 @@ async fn transactions_delete_on_a_full_disk_and_the_room_comes_back_after_the_li
     let check = Command::new(PONTOON).args(check).output().expect("the binary runs");
     let printed = String::from_utf8_lossy(&check.stdout);
     assert!(check.status.success(), "{printed}");
-    assert!(printed.contains("left out after UnsafeDestroyRange: 30"), "{printed}");
+    assert!(printed.contains("left out after UnsafeDestroyRange: [\"0"), "{printed}");
 }
 
 #[tokio::test]
