@@ -28,13 +28,14 @@ use store::{
     Proposal, ReadFrom, ReadRefusal, RegionError, RegionView, ReplyTo, ShardInput, WriteResult,
     Writes,
 };
+use txn::actions::{LockOutcome, LockRefused, PrewriteReply};
 use txn::latches::CommandId;
 use txn::mvcc::{Key, Known, Lock, Reader};
 use txn::scheduler::{
     Command, Effect, Flight, Leadership, Next, Ran, Reply, Started, SubmitRefused, Submitted,
     Ticket,
 };
-use txn::{Mutation, TxnError};
+use txn::{KeyError, Mutation, TxnError};
 
 use super::deadlocks::Report;
 use super::details::Spent;
@@ -102,6 +103,18 @@ impl State {
 
 pub(super) fn under(view: &RegionView) -> Leadership {
     Leadership { region: view.region.id, term: view.term, version: view.region.epoch.version }
+}
+
+fn is_write_conflict(outcome: &Result<Reply, Refusal>) -> bool {
+    let is_conflict = |error: &KeyError| matches!(error, KeyError::Conflict(_));
+    match outcome {
+        Ok(Reply::Prewrite(PrewriteReply { errors, .. }) | Reply::Errors(errors)) => {
+            errors.iter().any(is_conflict)
+        }
+        Ok(Reply::Lock(LockOutcome::Refused(LockRefused::Error(error)))) => is_conflict(error),
+        Err(Refusal::Key(error)) => error.conflict.is_some(),
+        _ => false,
+    }
 }
 
 impl TxnService {
@@ -375,7 +388,7 @@ impl TxnService {
         }
         self.store().metrics().stage(Stage::Read, answers.len());
         self.store().metrics().stage(Stage::Writes, proposed.len());
-        answers.into_iter().for_each(|(job, reply)| job.end(Ok(reply), now));
+        answers.into_iter().for_each(|(job, reply)| self.end_job(job, Ok(reply), now));
         let proposal = |mut writes: Writes, reply| {
             if allowed_on_full_disk {
                 writes.allow_on_full_disk();
@@ -461,7 +474,15 @@ impl TxnService {
     pub(super) fn refuse(&self, job: Job, ticket: Ticket, refusal: Refusal) {
         self.store().metrics().stage(Stage::Refused, 1);
         self.abandon(job.region(), ticket);
-        job.end(Err(refusal), self.now());
+        self.end_job(job, Err(refusal), self.now());
+    }
+
+    /// Answers a command that has proposed nothing. Only such a command can have met a conflict.
+    fn end_job(&self, job: Job, outcome: Result<Reply, Refusal>, now: Instant) {
+        if is_write_conflict(&outcome) {
+            self.store().metrics().txn_conflict();
+        }
+        job.end(outcome, now);
     }
 
     fn refuse_all(&self, jobs: impl IntoIterator<Item = (Job, Ticket)>, error: &RegionError) {
@@ -497,7 +518,7 @@ impl TxnService {
         drop(state);
         for work in work {
             match work {
-                Work::Answer(job, outcome) => job.end(outcome, self.now()),
+                Work::Answer(job, outcome) => self.end_job(*job, outcome, self.now()),
                 Work::Report(report) => self.report(report),
                 Work::GoOn(job, ticket) => {
                     let service = self.clone();

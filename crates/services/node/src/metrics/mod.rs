@@ -7,6 +7,7 @@
 //! beside them, as far as they are true of this store.
 
 pub mod calls;
+mod http;
 pub mod jobs;
 mod remembered;
 pub mod rounds;
@@ -30,6 +31,7 @@ use storage::engine::EngineProperties;
 use storage::log::LogStats;
 
 use self::calls::CallTimes;
+use self::http::HttpRequests;
 use self::jobs::Jobs;
 use self::remembered::Remembered;
 use self::rounds::Rounds;
@@ -53,6 +55,7 @@ pub struct Metrics {
     raw_reads: AtomicU64,
     txn_commands: AtomicU64,
     txn_reads: AtomicU64,
+    txn_conflicts: AtomicU64,
     read_index: AtomicU64,
     batch_messages: AtomicU64,
     connections: AtomicU64,
@@ -64,6 +67,7 @@ pub struct Metrics {
     apply_times: Durations,
     calls: CallTimes,
     etcd: EtcdCalls,
+    http: HttpRequests,
     slow: SlowLog,
     slowest: Slowest,
     work: Work,
@@ -174,6 +178,11 @@ impl Metrics {
         add(&self.txn_reads, requests);
     }
 
+    /// A request of a transaction failed with a write conflict, or in its serializable validation.
+    pub fn txn_conflict(&self) {
+        add(&self.txn_conflicts, 1);
+    }
+
     /// A read found no lease and went through the shard.
     pub fn read_index(&self) {
         add(&self.read_index, 1);
@@ -233,6 +242,7 @@ impl Metrics {
             ("raw_read_requests", "Raw read requests answered", &self.raw_reads),
             ("txn_commands", "Commands of transactions taken", &self.txn_commands),
             ("txn_read_requests", "Reads of transactions taken", &self.txn_reads),
+            ("txn_conflicts", "Requests that failed with a conflict", &self.txn_conflicts),
             ("read_index_requests", "Reads that found no lease", &self.read_index),
             ("batch_commands_messages", "Messages of BatchCommands streams", &self.batch_messages),
             ("timestamps", "Timestamps handed out", &self.timestamps),
@@ -294,6 +304,7 @@ impl Metrics {
         let mut all = self.calls.series();
         all.extend(self.work.series(reads));
         all.extend(self.rounds.series());
+        all.extend(self.http.series());
         all.extend(held_locks());
         all.extend([
             Series::histogram(

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
-use base::Instant;
+use base::{Instant, Readable};
 use bytes::Bytes;
 use proto::calls::StoreReply;
 use proto::kvrpcpb::{Context, ExecDetailsV2};
@@ -61,6 +61,11 @@ fn write_key(f: &mut impl fmt::Write, key: &[u8], how: KeysInLog) -> fmt::Result
     f.write_str(before)?;
     key.iter().try_for_each(|byte| write!(f, "{byte:02X}"))?;
     f.write_str(after)
+}
+
+/// The key as its user wrote it. Any redaction leaves it out, since text could contain the marks.
+fn key_text(key: &[u8], how: KeysInLog) -> Option<String> {
+    (how == KeysInLog::Shown).then(|| Readable::new(key).to_string())
 }
 
 /// From when on a request is slow.
@@ -192,6 +197,7 @@ impl SlowRequest {
             raft_ms = ms(spent.raft),
             disk_ms = ms(spent.disk),
             apply_ms = ms(spent.apply),
+            key_text = key_text(&target.key, KeysInLog::now()),
             "slow request"
         );
     }
@@ -271,6 +277,13 @@ mod tests {
         assert_eq!(key(KeysInLog::Shown), "7480FF");
         assert_eq!(key(KeysInLog::Hidden), "?");
         assert_eq!(key(KeysInLog::Marked), "\u{2039}7480FF\u{203a}");
+    }
+
+    #[test]
+    fn a_key_is_logged_as_text_only_without_redaction() {
+        let text = |how| key_text("Zoë\n".as_bytes(), how);
+        assert_eq!(text(KeysInLog::Shown).unwrap(), r"Zoë\n");
+        assert_eq!((text(KeysInLog::Hidden), text(KeysInLog::Marked)), (None, None));
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Totals {
     pub errors: u64,
     /// Writes, and reads without a lease, that met another leader or a changed region.
     pub retries: u64,
+    /// Write conflicts, and failed validations of serializable transactions.
+    pub conflicts: u64,
 }
 
 /// The calls on etcd's keys.
@@ -79,13 +81,15 @@ impl Metrics {
     /// The sums at this moment.
     pub fn totals(&self) -> Totals {
         let (reads, writes, failed) = self.calls.totals();
+        let (http_reads, http_writes, http_failed) = self.http.totals();
         let (refused, retries) = self.work.refusals();
         Totals {
-            reads: reads.plus(self.etcd.reads.tally()),
-            writes: writes.plus(self.etcd.writes.tally()),
+            reads: reads.plus(self.etcd.reads.tally()).plus(http_reads),
+            writes: writes.plus(self.etcd.writes.tally()).plus(http_writes),
             log_writes: self.log_times.tally(),
-            errors: failed + refused + get(&self.etcd.failed),
+            errors: failed + refused + get(&self.etcd.failed) + http_failed,
             retries,
+            conflicts: get(&self.txn_conflicts),
         }
     }
 }
