@@ -10,6 +10,8 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
@@ -135,6 +137,16 @@ class Browser:
         )
         return answer["result"].get("value")
 
+    def resize(self, width: int) -> None:
+        """Sets the window's width in pixels."""
+        window = {"width": width, "height": 900, "deviceScaleFactor": 1}
+        self.call("Emulation.setDeviceMetricsOverride", mobile=False, **window)
+
+    def screenshot(self, path: Path, **options: Any) -> None:
+        """Saves the window as a PNG file."""
+        image = self.call("Page.captureScreenshot", **options)
+        path.write_bytes(base64.b64decode(image["data"]))
+
     def note(self, event: str | None, params: dict[str, Any]) -> None:
         """Keeps errors of the script, and whatever the page's own policy forbids."""
         if event == "Runtime.exceptionThrown":
@@ -159,15 +171,27 @@ class Browser:
         self.process.wait()
 
 
+@contextmanager
+def chromium(scheme: str, width: int) -> Iterator[Browser]:
+    """A browser whose pages run WATCH. Fails at the end if it has complained."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
+        browser = Browser(profile)
+        try:
+            for domain in ["Page", "Runtime", "Log"]:
+                browser.call(f"{domain}.enable")
+            features = [{"name": "prefers-color-scheme", "value": scheme}]
+            browser.call("Emulation.setEmulatedMedia", features=features)
+            browser.resize(width)
+            browser.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+            yield browser
+        finally:
+            browser.close()
+    if browser.complaints:
+        sys.exit(f"the browser complains: {browser.complaints}")
+
+
 def look(browser: Browser, flags: argparse.Namespace) -> Any:
-    """Returns the result of LOOK. Fails if the browser complains."""
-    for domain in ["Page", "Runtime", "Log"]:
-        browser.call(f"{domain}.enable")
-    features = [{"name": "prefers-color-scheme", "value": flags.scheme}]
-    browser.call("Emulation.setEmulatedMedia", features=features)
-    window = {"width": flags.width, "height": 900, "deviceScaleFactor": 1}
-    browser.call("Emulation.setDeviceMetricsOverride", mobile=False, **window)
-    browser.call("Page.addScriptToEvaluateOnNewDocument", source=WATCH)
+    """Returns the result of LOOK."""
     browser.call("Page.navigate", url=flags.url)
     for action, argument in [(FIND, flags.find), (CLICK, flags.click)]:
         if argument is not None:
@@ -176,12 +200,7 @@ def look(browser: Browser, flags: argparse.Namespace) -> Any:
     if flags.screenshot:
         size = {"width": flags.width, "height": flags.height or seen["height"]}
         clip = {"x": 0, "y": 0, "scale": 1, **size}
-        image = browser.call(
-            "Page.captureScreenshot", captureBeyondViewport=True, clip=clip
-        )
-        flags.screenshot.write_bytes(base64.b64decode(image["data"]))
-    if browser.complaints:
-        sys.exit(f"the browser complains: {browser.complaints}")
+        browser.screenshot(flags.screenshot, captureBeyondViewport=True, clip=clip)
     return seen
 
 
@@ -196,12 +215,9 @@ def main() -> None:
     action.add_argument("--find", metavar="KEY", help="look a key up first")
     action.add_argument("--click", metavar="SELECTOR", help="follow a link first")
     flags = parser.parse_args()
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
-        browser = Browser(profile)
-        try:
-            print(json.dumps(look(browser, flags)))
-        finally:
-            browser.close()
+    with chromium(flags.scheme, flags.width) as browser:
+        seen = look(browser, flags)
+    print(json.dumps(seen))
 
 
 if __name__ == "__main__":

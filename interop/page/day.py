@@ -2,7 +2,8 @@
 
     day.py DATA_FOLDER
 
-The layout is that of crates/server/web/src/history/charts.rs.
+The layout is that of crates/server/web/src/history/charts.rs: its first table, as
+releases without the curve of conflicts write it.
 """
 
 import math

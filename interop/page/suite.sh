@@ -37,20 +37,31 @@ page_has() { curl --silent --fail "http://$address$1" | jq --exit-status "$2"; }
 # `region_of KEY`
 region_of() { page_has "/pd/api/v1/region/key/$1" .id; }
 
+# Two transactions write one key from the same snapshot.
+cause_a_conflict() {
+    local api="http://$address/api/v1" late
+    late=$(curl --silent --fail "$api/read" --json '{}' | jq '{snapshot, commit_id, writes: [{key: "a", value: "2"}]}')
+    curl --silent --fail --request PUT --data 1 "$api/kv/a"
+    holds '.error.code == "conflict"' "$(curl --silent "$api/commit" --json "$late")"
+}
+
 a_cluster_is_shown() {
     local seen
+    cause_a_conflict
     "$PONTOON" bench raw put --addr "$address" --clients 4 --duration 2s >/dev/null
-    until_holds page_has '/history/curves?span=hour' '.curves.writes_per_s | max > 0'
+    until_holds page_has '/history/curves?span=hour' '.curves | [.writes_per_s, .conflicts_per_s] | all(max > 0)'
     seen=$(look overview '')
     shows "$seen" "Store 1 $address" 'Versions are kept for' 'Live' 'The node started' 'Unavailable 0'
     holds '.charts | any(test("^Writes: .* at most (?!0/s)")) and any(test("^Write latency.*: [1-9]"))' "$seen"
+    holds '.charts | any(test("^Conflicts: .* at most (?!0/s)"))' "$seen"
 }
 
 text_of_users_stays_text() {
     local markup='<img/src=x>' seen
     curl --silent --fail "http://$address/pd/api/v1/store/1/label" --json "{\"zone\": \"$markup\"}" >/dev/null
-    "$PONTOON" ctl --addr "$address" split --txn "$(region_of k)" "$markup" >/dev/null
+    "$PONTOON" ctl --addr "$address" split --txn "$(region_of k)" "${markup}Zoë" >/dev/null
     shows "$(look label '')" "zone $markup"
+    markup+=Zoë
     # The raw key sorts before the encoded border, and the encoded key behind.
     seen=$(look key '' --find "$markup!")
     shows "$seen" "Key $markup!" "a raw key $(region_of 0) up to $markup" \
@@ -121,6 +132,8 @@ a_survivor_shows_its_curves_and_replicas() {
     shows "$(look survivor-key '' --find k)" "a raw key $region_of_k"
     shows "$(look survivor-region region=system)" 'Store 1 Serving' 'No answer'
 }
+
+"$here/keys.sh"
 
 start
 run a_cluster_is_shown text_of_users_stays_text a_store_and_a_region_can_be_opened \

@@ -35,6 +35,8 @@ const PAGES: &[(&str, Need, Need)] = &[
     ),
     ("/pd/api/v1/leader /pd/api/v1/version /pd/api/v1/min-resolved-ts*", Need::User, OPERATE),
     ("/pd/api/v2/keyspaces/*", Need::User, OPERATE),
+    // The key browser's files hold no data.
+    ("/keys /keys/*", Need::User, OPERATE),
     // The log and the profiles may hold keys.
     ("/debug/*", OPERATE, OPERATE),
     ("/ /page/* /history/* /region/* /store/keys /engine_type /encryption*", MONITOR, OPERATE),
@@ -109,6 +111,13 @@ pub fn is_listed(path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_user_gets_the_key_browser_but_not_the_cluster() {
+        let need = |path| rule_of(&Method::GET, path).need;
+        assert_eq!(["/keys", "/keys/browser.js"].map(need), [Need::User; 2]);
+        assert_eq!(["/page/cluster", "/page/slow"].map(need), [MONITOR; 2]);
+    }
 
     #[test]
     fn an_unlisted_path_needs_root() {

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   /status /ready /config /metrics ...    this node        status, config, metrics
-//!   / /page/...                            the cluster      console, for people with a browser
+//!   / /page/... /keys                      the cluster      console, for people with a browser
 //!   /cluster/health                        the cluster      health, even without a majority
 //!   /history/...                           this node        history: its charts and events
 //!   /debug/...                             this node        debug: profiles, memory, the log

@@ -51,3 +51,17 @@ async fn the_page_is_told_of_stores_and_versions() {
     assert_eq!((&regions[0][0], &regions[1][5]), (&u64::MAX.into(), &serde_json::json!([1])));
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_browser_is_served_with_its_files() {
+    let running = start("page-keys", ApiVersionName::V1).await;
+    let (head, page) = ask(&running, "/keys", "text/html").await;
+    assert!(head.contains("content-security-policy: default-src 'none'"), "{head}");
+    for file in ["keys/style.css", "keys/browser.js"] {
+        assert!(page.contains(file));
+        assert_eq!(running.ask("GET", &format!("/{file}"), "").await.status, 200);
+    }
+    // Every user may ask below `/keys`, so the data of `/page` must not be there.
+    running.refused("/keys/cluster", 404, "no such file").await;
+    running.stop().await;
+}

@@ -6,6 +6,8 @@
 //!   /page/cluster       what it shows: answered where the placement driver runs (data, words)
 //!   /page/regions       all regions in short, answered there too (regions)
 //!   /page/slow          the slowest requests of this node, which that one asks all for (slow)
+//!   /keys               the key browser (`browser.js`), which reads through the HTTP API alone
+//!   /keys/NAME          the same files, for users who may not monitor the cluster
 //! ```
 //!
 //! The page loads nothing from elsewhere, and its policy lets the browser run nothing but its own
@@ -36,10 +38,13 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       frame-ancestors 'none'";
 
 const PAGE: &str = include_str!("files/page.html");
+const KEY_BROWSER: &str = include_str!("files/browser.html");
 
-const FILES: [(&str, &str); 11] = [
+const FILES: [(&str, &str); 15] = [
     ("style.css", include_str!("files/style.css")),
     ("script.js", include_str!("files/script.js")),
+    ("api.js", include_str!("files/api.js")),
+    ("browser.js", include_str!("files/browser.js")),
     ("cluster.js", include_str!("files/cluster.js")),
     ("curves.js", include_str!("files/curves.js")),
     ("details.js", include_str!("files/details.js")),
@@ -48,7 +53,9 @@ const FILES: [(&str, &str); 11] = [
     ("heat.js", include_str!("files/heat.js")),
     ("keys.js", include_str!("files/keys.js")),
     ("overview.js", include_str!("files/overview.js")),
+    ("readable.js", include_str!("files/readable.js")),
     ("text.js", include_str!("files/text.js")),
+    ("values.js", include_str!("files/values.js")),
 ];
 
 pub(crate) fn routes() -> Router<Arc<ShownNode>> {
@@ -57,6 +64,8 @@ pub(crate) fn routes() -> Router<Arc<ShownNode>> {
         .route(forward::PAGE_REGIONS, get(regions::all))
         .route(slow::HERE, get(slow::here))
         .route("/page/{name}", get(named_file))
+        .route("/keys", get(|| async { file("text/html", KEY_BROWSER) }))
+        .route("/keys/{name}", get(named_file))
 }
 
 async fn named_file(Path(name): Path<String>) -> Result<Response, HttpError> {
@@ -111,7 +120,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_names_no_other_host() {
-        let files = [&FILES.map(|(_, text)| text)[..], &[PAGE]].concat();
+        let files = [&FILES.map(|(_, text)| text)[..], &[PAGE, KEY_BROWSER]].concat();
         assert!(files.iter().map(|file| file.len()).sum::<usize>() < 150_000);
         for file in files {
             for word in ["http:", "https:", "innerHTML", "insertAdjacentHTML", "eval("] {

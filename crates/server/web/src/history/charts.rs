@@ -1,5 +1,9 @@
 //! The curves: a point every ten seconds for an hour, and one every minute for a day. The time of a
-//! point decides its slot, so that all points take 113 KiB, in memory and on disk.
+//! point decides its slot, so that all points take 127 KiB on disk.
+//!
+//! The file is a sequence of tables. Each has a row for every slot: the time and some of the
+//! measures, each in four bytes, little endian. New measures get a new table at the end, so all
+//! releases can use the same file.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +14,7 @@ use node::metrics::totals::Totals;
 use serde::Serialize;
 
 /// The values of a point, in their order on disk.
-const MEASURES: [&str; 15] = [
+const MEASURES: [&str; 16] = [
     "reads_per_s",
     "writes_per_s",
     "read_p50_ms",
@@ -26,13 +30,25 @@ const MEASURES: [&str; 15] = [
     "disk_share",
     "unavailable_regions",
     "under_replicated_regions",
+    "conflicts_per_s",
 ];
 
-/// The time and the values, each in four bytes, little endian.
-pub(super) const POINT_BYTES: usize = 4 * (1 + MEASURES.len());
+/// The measures of each table.
+const TABLES: [Range<usize>; 2] = [0..15, 15..MEASURES.len()];
 
 /// The slots of both spans.
-pub(super) const SLOTS: usize = 360 + 1_440;
+const SLOTS: usize = 360 + 1_440;
+
+pub(super) const FILE_BYTES: usize = 4 * SLOTS * (TABLES.len() + MEASURES.len());
+
+/// A slot's row in each table: its bytes in the file, and its measures.
+fn rows(slot: usize) -> impl Iterator<Item = (Range<usize>, Range<usize>)> {
+    TABLES.into_iter().enumerate().map(move |(table, measures)| {
+        let row_bytes = 4 * (1 + measures.len());
+        let offset = 4 * SLOTS * (table + measures.start) + slot * row_bytes;
+        (offset..offset + row_bytes, measures)
+    })
+}
 
 /// How far back a curve reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,22 +98,37 @@ pub(super) struct Levels {
 }
 
 /// The step of time that ended at `at_s`, in seconds since 1970. An empty slot has time 0.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Point {
     at_s: u32,
     values: [f32; MEASURES.len()],
 }
 
 impl Point {
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let values = self.values.iter().map(|value| value.to_le_bytes());
-        [self.at_s.to_le_bytes()].into_iter().chain(values).flatten().collect()
+    /// The point's rows, each with its offset in the file.
+    pub(super) fn encode(self, slot: usize) -> impl Iterator<Item = (usize, Vec<u8>)> {
+        rows(slot).map(move |(bytes, measures)| {
+            let values = self.values[measures].iter().flat_map(|value| value.to_le_bytes());
+            (bytes.start, self.at_s.to_le_bytes().into_iter().chain(values).collect())
+        })
     }
 
-    fn decode(bytes: &[u8; POINT_BYTES]) -> Self {
-        let (words, _) = bytes.as_chunks::<4>();
-        let values = std::array::from_fn(|at| f32::from_le_bytes(words[1 + at]));
-        Self { at_s: u32::from_le_bytes(words[0]), values }
+    /// An older release writes only the tables that it knows, so a row counts only if it has the
+    /// time of the first row.
+    fn decode(file: &[u8], slot: usize) -> Self {
+        let mut at_s = None;
+        let mut values = [f32::NAN; MEASURES.len()];
+        for (bytes, measures) in rows(slot) {
+            let Some(row) = file.get(bytes) else { break };
+            let (words, _) = row.as_chunks::<4>();
+            let time = u32::from_le_bytes(words[0]);
+            if *at_s.get_or_insert(time) == time {
+                for (value, word) in values[measures].iter_mut().zip(&words[1..]) {
+                    *value = f32::from_le_bytes(*word);
+                }
+            }
+        }
+        Self { at_s: at_s.unwrap_or(0), values }
     }
 }
 
@@ -134,6 +165,7 @@ impl Step {
             disk_share,
             unavailable,
             under_replicated,
+            rate(to.conflicts.saturating_sub(from.conflicts)),
         ];
         // Five digits are short in JSON.
         values.map(|value| format!("{value:.4e}").parse().unwrap_or(f32::NAN))
@@ -164,9 +196,7 @@ impl Default for Charts {
 impl Charts {
     /// Reads slots as [`Point::encode`] wrote them. Missing slots are empty.
     pub(super) fn decode(bytes: &[u8]) -> Self {
-        let mut points = Vec::with_capacity(SLOTS);
-        points.extend(bytes.as_chunks().0.iter().take(SLOTS).map(Point::decode));
-        points.resize(SLOTS, Point::default());
+        let points = (0..SLOTS).map(|slot| Point::decode(bytes, slot)).collect();
         Self { points, steps: [None, None] }
     }
 
@@ -231,12 +261,35 @@ mod tests {
             let reading = Reading {
                 uptime: Duration::from_secs(uptime),
                 processor_s: uptime as f64 / 2.0,
-                totals: Totals { errors: 3 * uptime, ..Totals::default() },
+                totals: Totals { errors: 3 * uptime, conflicts: uptime, ..Totals::default() },
                 levels: Levels { memory, ..Levels::default() },
             };
             curves.add(from_s + uptime, &reading)
         };
         (0..=seconds).step_by(10).flat_map(look).collect()
+    }
+
+    fn file_of_run(from_s: u64, seconds: u64) -> Vec<u8> {
+        let mut file = vec![0; FILE_BYTES];
+        let points = run(&mut Charts::default(), from_s, seconds);
+        for (offset, row) in points.into_iter().flat_map(|(slot, point)| point.encode(slot)) {
+            file[offset..][..row.len()].copy_from_slice(&row);
+        }
+        file
+    }
+
+    #[test]
+    fn points_of_an_older_release_lack_only_the_conflicts() {
+        const OLD_BYTES: usize = 115_200;
+        let shown = |file: &[u8]| {
+            let curves = Charts::decode(file).page(Span::Day, NOON + 60).curves;
+            serde_json::to_string(&[&curves["errors_per_s"], &curves["conflicts_per_s"]]).unwrap()
+        };
+        let (today, yesterday) = (file_of_run(NOON, 60), file_of_run(NOON - 86_400, 60));
+        assert_eq!(shown(&today), "[[3.0],[1.0]]");
+        assert_eq!(shown(&today[..OLD_BYTES]), "[[3.0],[null]]");
+        let downgraded = [&today[..OLD_BYTES], &yesterday[OLD_BYTES..]].concat();
+        assert_eq!(shown(&downgraded), "[[3.0],[null]]");
     }
 
     #[test]
@@ -254,10 +307,7 @@ mod tests {
 
     #[test]
     fn only_the_points_of_the_span_are_shown_also_after_a_restart() {
-        let mut file = vec![0; SLOTS * POINT_BYTES];
-        for (slot, point) in run(&mut Charts::default(), NOON, 90_000) {
-            file[slot * POINT_BYTES..][..POINT_BYTES].copy_from_slice(&point.encode());
-        }
+        let file = file_of_run(NOON, 90_000);
         let (curves, end) = (Charts::decode(&file), NOON + 90_000);
         let count = |span, now_s| curves.page(span, now_s).times_s.len();
         assert_eq!((count(Span::Hour, end), count(Span::Day, end)), (360, 1_440));

@@ -12,10 +12,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::History;
-use super::charts::{Charts, POINT_BYTES, Point, SLOTS};
+use super::charts::{Charts, FILE_BYTES, Point};
 use super::events::Events;
 
-/// Other measures or slots need another name.
+/// A change of the slots, or of an existing table, needs another name.
 const CURVES: &str = "curves-1";
 const EVENTS: &str = "events";
 
@@ -81,10 +81,10 @@ fn write(folder: &Path, points: &[(usize, Point)], events: Option<String>) -> io
     let path = folder.join(CURVES);
     let curves = File::options().write(true).create(true).truncate(false).open(path)?;
     let length = curves.metadata()?.len();
-    let missing = ((SLOTS * POINT_BYTES) as u64).saturating_sub(length);
+    let missing = (FILE_BYTES as u64).saturating_sub(length);
     curves.write_all_at(&vec![0; missing as usize], length)?;
-    for (slot, point) in points {
-        curves.write_all_at(&point.encode(), (slot * POINT_BYTES) as u64)?;
+    for (offset, row) in points.iter().flat_map(|(slot, point)| point.encode(*slot)) {
+        curves.write_all_at(&row, offset as u64)?;
     }
     let Some(events) = events else { return Ok(()) };
     let new = folder.join(EVENTS).with_extension("new");

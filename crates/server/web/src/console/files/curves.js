@@ -13,6 +13,7 @@ const CHARTS = [
   { title: 'Writes', curve: 'writes_per_s', format: rate, floor: 2, total: sum },
   { title: 'Write latency, p99', curve: 'write_p99_ms', median: 'write_p50_ms', format: millis, floor: 0.2, total: max },
   { title: 'Errors', curve: 'errors_per_s', format: rate, floor: 2, total: sum },
+  { title: 'Conflicts', curve: 'conflicts_per_s', format: rate, floor: 2, total: sum },
   { title: 'Retries', curve: 'retries_per_s', format: rate, floor: 2, total: sum },
   { title: 'Log sync, p99', curve: 'log_p99_ms', format: millis, floor: 0.2, total: max },
   { title: 'Troubled regions', states: { unavailable: 'bad', under_replicated: 'warn' }, format: count, floor: 2, total: sum },
@@ -117,7 +118,7 @@ function drawChart(chart) {
     drawLine(context, line, line.medians, x, y);
     context.globalAlpha = 1;
   }
-  const latest = chart.lines.filter(({ times }) => times.at(-1) >= end - 2 * step).map(({ values }) => values.at(-1)).filter((value) => value !== null);
+  const latest = chart.lines.filter(({ times }) => times.at(-1) >= end - 2 * step).map(({ values }) => values.at(-1)).filter((value) => typeof value === 'number');
   chart.figure.textContent = latest.length ? chart.format(chart.total(latest)) : '–';
   chart.canvas.setAttribute('aria-label', `${chart.title}: ${count(shown.length)} points, at most ${chart.format(most)}`);
 }

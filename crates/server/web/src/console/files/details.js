@@ -1,7 +1,8 @@
 // One store, one region, or the place of one key. Each of them works without a placement driver, as far as the nodes know.
 import { absence, get, known, place, regionId, regionName, stores, view } from './cluster.js';
 import { address, bar, byId, dot, facts, fill, fillTable, make, regionLink, small, storeLink } from './elements.js';
-import { grouped, hex, keyText, rangeText, typedKey } from './keys.js';
+import { grouped, hex, keyText, rangeText } from './keys.js';
+import { typedKey } from './readable.js';
 import { bytes, count, sentence } from './text.js';
 
 // The first byte of keys in API V2.
@@ -83,6 +84,7 @@ async function askKey(text) {
   const found = await Promise.all(Object.keys(MODES).map(async (mode) => [mode, await holder(hex(stored(mode)))]));
   return () => {
     byId('holders').hidden = false;
+    byId('browse').href = `keys#${new URLSearchParams({ prefix: text, key: text, ...(name && { keyspace: name }) })}`;
     fillTable('holder-rows', found.map(([mode, region]) => [`a ${mode} key`, ...(region.failure ? ['–', region.failure, '–', '–'] : [
       make('b', {}, regionLink(region.id)),
       rangeText(region.start_key, region.end_key),

@@ -1,5 +1,6 @@
 // Keys: from the hex digits of the cluster's pages to text, and from typed text to hex digits.
 import { known } from './cluster.js';
+import { hexByte, readable } from './readable.js';
 
 export const unhex = (hex) => Uint8Array.from(hex.match(/../g) || [], (byte) => parseInt(byte, 16));
 
@@ -40,12 +41,20 @@ export function keyText(hex) {
     if (kind === '_r') return `${before}table ${table}${id === null ? '' : `, row ${id}`}`;
     if (kind === '_i') return `${before}table ${table}${id === null ? '' : `, index ${id}`}`;
   }
-  const letter = (byte) =>
-    byte >= 0x20 && byte < 0x7f && byte !== 0x5c ? String.fromCharCode(byte) : `\\x${byte.toString(16).padStart(2, '0')}`;
-  return before + Array.from(key, letter).join('');
+  return before + readable(key);
 }
 
-export const cut = (text) => (text.length <= 42 ? text : `${text.slice(0, 24)}…${text.slice(-16)}`);
+// The key of a slow request is written as in the log: hidden, or hex digits, perhaps between marks.
+export function requestKeyText({ call, key }) {
+  if (key === '?') return 'hidden';
+  // A key of the HTTP API has no keyspace in front.
+  return key.replace(/[0-9A-F]+/, (digits) => (call.startsWith('http_') ? readable(unhex(digits)) : keyText(digits)));
+}
+
+export function cut(text) {
+  const letters = [...text];
+  return letters.length <= 42 ? text : [...letters.slice(0, 24), '…', ...letters.slice(-16)].join('');
+}
 
 export function rangeText(start, end) {
   if (!start && !end) return 'all keys';
@@ -56,16 +65,7 @@ export function rangeText(start, end) {
   return `${cut(first)} … ${cut(last.startsWith(keyspace) ? last.slice(keyspace.length) : last)}`;
 }
 
-export const hex = (key) => Array.from(key, (byte) => byte.toString(16).padStart(2, '0')).join('').toUpperCase();
-
-// The bytes of a key as `keyText` writes it: `\xNN` is one byte, `\\` a backslash, and all else UTF-8.
-export function typedKey(text) {
-  const piece = (part, at) => {
-    if (at % 2 === 0) return [...new TextEncoder().encode(part)];
-    return part === '\\\\' ? [0x5c] : [parseInt(part.slice(2), 16)];
-  };
-  return text.split(/(\\x[0-9a-fA-F]{2}|\\\\)/).flatMap(piece);
-}
+export const hex = (key) => Array.from(key, hexByte).join('').toUpperCase();
 
 // The reverse of `ungrouped`.
 export function grouped(key) {

@@ -1,7 +1,7 @@
 // The figures, tables and lists of the cluster.
 import { absence, isWell, known, place, regionName, shownStore, shownStores, stores, view } from './cluster.js';
 import { bar, byId, dot, facts, fill, fillTable, make, regionLink, small, storeLink } from './elements.js';
-import { cut, keyText, rangeText } from './keys.js';
+import { cut, keyText, rangeText, requestKeyText } from './keys.js';
 import { bytes, clock, count, millis, plural, sentence, short, span } from './text.js';
 
 const PARTS = [
@@ -148,7 +148,7 @@ function drawSlow() {
     return [
       clock(one.ended_ms, { second: '2-digit' }),
       make('b', {}, one.call.replace(/^kv_/, '').replaceAll('_', ' ')),
-      one.key ? make('span', { title: keyText(one.key) }, cut(keyText(one.key))) : '–',
+      one.key ? make('span', { title: requestKeyText(one) }, cut(requestKeyText(one))) : '–',
       [make('span', {}, one.region ? regionLink(one.region) : '–'), small(`on store ${one.store}`)],
       millis(one.took_ms),
       where,
