@@ -1,6 +1,7 @@
 // What the shared cases cannot say: retries, faults, and this client's own API.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { connect, InvalidError, TlsError } from "pontoon-client";
 import { add, collect, control, env, login, newPrefix, nextCommit } from "./support.js";
@@ -37,9 +38,11 @@ test("a scan does not see the writes of its own loop", async () => {
   assert.equal((await collect(db.scan({ prefix }))).length, 2);
 });
 
-test("a scan continues after a key of the greatest length", async () => {
+test("a scan continues after a key of the greatest documented length", async () => {
+  const limit = /a key; a value \| ([\d,]+) bytes/.exec(readFileSync("http-api.md", "utf8"))?.[1];
+  const length = Number(limit?.replace(",", "") ?? assert.fail("the manual names no limit"));
   const prefix = newPrefix();
-  for (const letter of "abc") await db.put(prefix.padEnd(8000, letter), letter);
+  for (const letter of "abc") await db.put(prefix.padEnd(length, letter), letter);
   await db.transact(async (tx) => {
     const pairs = await collect(tx.scan({ prefix, pageSize: 1, limit: 2 }));
     tx.put(prefix, pairs.map(([, value]) => value).join());
