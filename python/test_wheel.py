@@ -6,10 +6,12 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from typing import Literal
 
-import pontoon
 import pytest
 from tikv import RawClient
+
+import pontoon
 
 
 def test_an_empty_store_serves_and_leaves_nothing_behind() -> None:
@@ -22,6 +24,15 @@ def test_an_empty_store_serves_and_leaves_nothing_behind() -> None:
     assert not store.data_dir.parent.exists()
     assert "stopped" in store.log()
     store.stop()
+
+
+@pytest.mark.parametrize("api_version", [1, 2])
+def test_the_wheel_has_the_client(api_version: Literal[1, 2]) -> None:
+    store = pontoon.start(api_version=api_version)
+    with store, pontoon.connect(store.address) as db, db.watch() as watch:
+        db.put("hello", "world")
+        assert list(db.scan()) == [(b"hello", b"world")]
+        assert next(watch).changes == [(b"hello", b"world")]
 
 
 def test_a_kept_folder_has_its_data_and_one_user(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -41,10 +42,10 @@ METADATA = """\
 Metadata-Version: 2.4
 Name: pontoon
 Version: {version}
-Summary: Runs a node of Pontoon, a transactional key-value store, for tests and notebooks
-License-Expression: Apache-2.0
+Summary: {description}, with its binary
+License-Expression: {license}
 License-File: LICENSE
-Requires-Python: >=3.9
+Requires-Python: {requires-python}
 """
 
 WHEEL = """\
@@ -151,12 +152,18 @@ class Packages:
             copy(root / "pontoon/bin", self.stripped)
             info = root / f"pontoon-{self.version}.dist-info"
             copy(info / "licenses", ROOT / "LICENSE")
-            write(info / "METADATA", METADATA.format(version=self.version))
+            write(info / "METADATA", wheel_metadata(self.version))
             platform = f"{system}_{self.binary.machine}"
             write(info / "WHEEL", WHEEL.format(platform=platform))
             write(info / "entry_points.txt", ENTRY_POINTS)
             normalize_modes(root)
             output(venv / "bin/wheel", "pack", "--dest-dir", self.directory, root)
+
+
+def wheel_metadata(version: str) -> str:
+    project = tomllib.loads((ROOT / "python/pyproject.toml").read_text())["project"]
+    requirements = "".join(f"Requires-Dist: {it}\n" for it in project["dependencies"])
+    return METADATA.format_map({**project, "version": version}) + requirements
 
 
 def write_packages(path: Path, directory: Path) -> None:
