@@ -128,7 +128,7 @@ package() {
 # The cheap checks come first.
 check() {
     local name
-    (($#)) || set -- rustfmt tidy features shellcheck ruff mypy promtool clippy doc
+    (($#)) || set -- rustfmt tidy features shellcheck ruff mypy typescript promtool clippy doc
     for name; do
         declare -F "lint_$name" >/dev/null || fail "there is no check '$name': ./x check --help lists them"
     done

@@ -57,17 +57,25 @@ lint_ruff() {
 lint_mypy() {
     local venv="$cache_folder/mypy-$mypy_version"
     local mypy=("$venv/bin/mypy" --strict --no-error-summary --cache-dir "$venv/cache")
-    need_python_tools "$venv" "mypy==$mypy_version" pytest==8.3.4 tikv-python==0.1.1 || return
+    need_python_tools "$venv" "mypy==$mypy_version" httpx==0.29.0 pytest==8.3.4 tikv-python==0.1.1 || return
     "${mypy[@]}" python interop/deploy interop/page interop/kubernetes scripts || return
-    # By itself, because two folders have a conftest.py.
+    # By themselves, because each has a conftest.py.
     "${mypy[@]}" interop/patroni || return
+    "${mypy[@]}" interop/apps examples/job-queue python/pontoon || return
     "${mypy[@]}" bench/run bench/benchmark
+}
+
+lint_typescript() {
+    need_node
+    env -C clients/typescript npm ci --prefer-offline --no-audit --no-fund --loglevel=error >/dev/null || return
+    env -C clients/typescript npm run --silent lint
 }
 
 # The alert rules and their tests, and the queries of the Grafana dashboard as recording rules.
 lint_promtool() {
     local promtool queries status=0
-    promtool=$(find_promtool) || return
+    # Since Debian 13 promtool has a package of its own.
+    promtool=$(find_server_program usr/bin/promtool promtool prometheus) || return
     command -v jq >/dev/null || need_debian_packages jq
     queries=$(mktemp)
     # Grafana replaces its variables before it sends a query.
@@ -77,26 +85,4 @@ lint_promtool() {
         "$promtool" test rules ops/prometheus/alerts.test.yml || status=$?
     rm "$queries"
     return "$status"
-}
-
-# Prints the path of promtool. Debian's package `prometheus` would start a server when installed, so the package is
-# only unpacked.
-find_promtool() {
-    local folder="$cache_folder/prometheus" new
-    command -v promtool && return
-    if [[ ! -x $folder/promtool ]]; then
-        command -v apt-get >/dev/null || fail "please install promtool, which comes with Prometheus"
-        new=$(mktemp -d)
-        download_promtool "$new" || { apt-get update >/dev/null 2>&1 && download_promtool "$new"; } ||
-            fail "apt-get could not download promtool: please install it"
-        dpkg-deb --extract "$new"/*.deb "$new/root" || return
-        install -D "$new/root/usr/bin/promtool" "$folder/promtool" || return
-        rm -r "$new"
-    fi
-    printf '%s\n' "$folder/promtool"
-}
-
-# Since Debian 13 promtool has a package of its own.
-download_promtool() {
-    (cd "$1" && { apt-get download promtool || apt-get download prometheus; }) >/dev/null 2>&1
 }

@@ -55,6 +55,43 @@ need_python_tools() {
     echo "$*" >"$venv/installed.txt"
 }
 
+# Node.js 20.19 or later, as eslint needs. Debian 12 has 18, so the fallback is conda-forge's.
+need_node() {
+    local own="$cache_folder/node"
+    hash node npm 2>/dev/null && printf '%s\n' v20.19 "$(node --version)" | sort --version-sort --check=quiet && return
+    [[ -x $own/bin/node ]] || micromamba create -q -y -p "$own" -c conda-forge nodejs=22 >&2 ||
+        fail "please install Node.js 20.19 or later: https://nodejs.org"
+    export PATH="$own/bin:$PATH"
+}
+
+# `find_server_program FILE PACKAGE...` prints the path of a program. If it is missing, FILE is unpacked from the first
+# of these Debian packages that exists: to install the package would start a system service.
+find_server_program() {
+    local file=$1 name=${1##*/} new
+    local program="$cache_folder/unpacked/$name"
+    shift
+    command -v "$name" && return
+    if [[ ! -x $program ]]; then
+        command -v apt-get >/dev/null || fail "please install $name"
+        new=$(mktemp -d)
+        download_first "$new" "$@" || { apt-get update &>/dev/null && download_first "$new" "$@"; } ||
+            fail "apt-get could not download $name: please install it"
+        dpkg-deb --extract "$new"/*.deb "$new/root" || return
+        install -D "$new/root/$file" "$program" || return
+        rm -r "$new"
+    fi
+    printf '%s\n' "$program"
+}
+
+# `download_first DIRECTORY PACKAGE...`
+download_first() {
+    local package
+    for package in "${@:2}"; do
+        env -C "$1" apt-get download "$package" &>/dev/null && return
+    done
+    return 1
+}
+
 debian_has() {
     [[ $(dpkg-query --show --showformat='${db:Status-Status}' "$1" 2>/dev/null) == installed ]]
 }
