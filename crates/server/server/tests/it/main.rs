@@ -10,6 +10,7 @@ mod connections;
 mod etcd;
 mod etcd_replicas;
 mod http;
+mod http_api;
 mod meta_storage;
 mod page;
 mod patience;

@@ -21,8 +21,8 @@ use crate::patience::eventually;
 /// A user is named after its role, and its password is its name.
 const READY_MADE: [&str; 6] = ["monitor", "operator", "backup", "restore", "tidb", "node"];
 
-struct Cluster {
-    nodes: Vec<Node>,
+pub struct Cluster {
+    pub nodes: Vec<Node>,
     /// Without an authority the nodes speak plain text, and users have passwords.
     authority: Option<Authority>,
     folder: TempDir,
@@ -30,7 +30,7 @@ struct Cluster {
 
 impl Cluster {
     /// Nodes whose logins are off. With TLS each node has a name of its own.
-    async fn start(count: usize, has_tls: bool) -> Self {
+    pub async fn start(count: usize, has_tls: bool) -> Self {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let authority = has_tls.then(|| Authority::create(folder.path()).unwrap());
         let mut cluster = Self { nodes: Vec::new(), authority, folder };
@@ -64,7 +64,7 @@ impl Cluster {
         Some(if is_signed { known } else { authority.sign(&holder).unwrap() })
     }
 
-    fn dialer(&self, user: &str) -> Dialer {
+    pub fn dialer(&self, user: &str) -> Dialer {
         let files = self.sign(user).map(|files| Certificates::open(files, Use::Client).unwrap());
         let dialer = Dialer::new(files);
         if self.authority.is_none() && !user.is_empty() {
@@ -79,7 +79,7 @@ impl Cluster {
     }
 
     /// Root's client, at the last node.
-    async fn auth(&self) -> AuthClient<Channel> {
+    pub async fn auth(&self) -> AuthClient<Channel> {
         AuthClient::new(self.channel("root", self.nodes.len() - 1).await)
     }
 
@@ -96,7 +96,13 @@ impl Cluster {
     }
 
     /// A user with a role of the same name, which may use the keys from `key` up to `end`.
-    async fn add_tenant(&self, name: &str, kind: authpb::permission::Type, key: &str, end: &str) {
+    pub async fn add_tenant(
+        &self,
+        name: &str,
+        kind: authpb::permission::Type,
+        key: &str,
+        end: &str,
+    ) {
         let mut auth = self.auth().await;
         auth.role_add(etcd::AuthRoleAddRequest { name: name.into() }).await.unwrap();
         let (key, range_end) = (key.to_owned().into(), end.to_owned().into());
@@ -107,7 +113,7 @@ impl Cluster {
     }
 
     /// Adds root, and `shop` with the keys that begin with "s", and switches logins on.
-    async fn close(&self) {
+    pub async fn close(&self) {
         self.add_user("root", "root").await;
         self.add_tenant("shop", authpb::permission::Type::Readwrite, "s", "t").await;
         let mut auth = self.auth().await;
@@ -141,7 +147,7 @@ impl Cluster {
     }
 
     /// The status and the body of a page. A body that is sent is no JSON, so it changes nothing.
-    async fn page(&self, dialer: &Dialer, node: usize, line: &str) -> (u16, String) {
+    pub async fn page(&self, dialer: &Dialer, node: usize, line: &str) -> (u16, String) {
         let head = format!("{line} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n");
         let (head, address) = (head + "content-length: 1\r\n\r\n", self.nodes[node].address());
         let patience = crate::patience::PATIENCE;
@@ -149,7 +155,7 @@ impl Cluster {
         answer.map(|it| (it.status, String::from_utf8_lossy(&it.body).into_owned())).unwrap()
     }
 
-    async fn stop(self) {
+    pub async fn stop(self) {
         for node in self.nodes {
             node.halt().await;
         }
