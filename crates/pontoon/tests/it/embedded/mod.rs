@@ -1,6 +1,8 @@
 //! The library in process: raw keys, transactions, closing and opening again.
 
 mod formats;
+mod secondary_index;
+mod serializable;
 
 use std::collections::BTreeMap;
 use std::path::Path;
