@@ -24,8 +24,9 @@ def test_the_client_is_installed_without_the_binary() -> None:
         pontoon.start()
 
 
-def test_the_manual_s_programs_print_what_it_says(servers: Servers) -> None:
-    manual = (ROOT / "docs/python.md").read_text()
+@pytest.mark.parametrize("page", ["README.md", "docs/python.md"])
+def test_the_manual_s_programs_print_what_it_says(servers: Servers, page: str) -> None:
+    manual = (ROOT / page).read_text()
     programs = re.findall(
         r"```python\n(.*?)```\n\n```text\n(.*?)```", manual, re.DOTALL
     )
