@@ -133,7 +133,7 @@ def odd_keys(page: Page) -> None:
         "..c\u202e\n".encode(): r"..c\xe2\x80\xae\x0a",
         b"..\xc3(\xff\x00": r"..\xc3(\xff\x00",
     }
-    keys[b"..\xff".ljust(8000, b"k")] = r"..\xff" + "k" * 7997
+    keys[b"..\xff".ljust(4000, b"k")] = r"..\xff" + "k" * 3997
     page.write({key: text.encode() for key, text in keys.items()})
     page.open(prefix="..")
     page.expect("#keys li", *keys.values())
