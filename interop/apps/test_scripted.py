@@ -89,6 +89,24 @@ def test_retries_end_at_the_timeout() -> None:
         db.put("a", "1")
 
 
+def test_a_silent_node_leaves_time_for_the_next() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        serve(lambda *_: READ) as url,
+    ):
+        db = pontoon.connect([f"127.0.0.1:{silent.getsockname()[1]}", url], timeout=2)
+        assert db.now() == 5
+
+
+def test_the_last_error_begins_with_a_node_s_answer() -> None:
+    with (
+        serve(lambda *_: None) as broken,
+        serve(lambda *_: (503, error_body("unavailable", True))) as node,
+        pytest.raises(pontoon.Unavailable, match=f"^{node}: .*; {broken}: "),
+    ):
+        pontoon.connect([broken, node], timeout=1).get("a")
+
+
 def test_concurrent_first_reads_share_a_snapshot() -> None:
     clock = iter("123")
 

@@ -45,6 +45,9 @@ class Backoff:
         self._deadline = time.monotonic() + cluster.timeout
         self._longest = 0.01
         self._refused: set[str] = set()
+        # By endpoint: what a node said, and why else a try failed.
+        self._answers: dict[str, str] = {}
+        self._failures: dict[str, str] = {}
 
     @property
     def remaining(self) -> float:
@@ -67,7 +70,18 @@ class Backoff:
             self._refused.add(endpoint)
             if len(self._refused) < len(self._cluster.endpoints):
                 return
+        else:
+            error = self._summarize(endpoint, error)
         await self.pause(error)
+
+    def _summarize(self, endpoint: str, error: Error) -> Unavailable:
+        """Names each address tried. Nodes' answers come first, since they know the cause."""
+        if str(error).startswith(endpoint):
+            self._failures[endpoint] = str(error)
+        else:
+            self._answers[endpoint] = f"{endpoint}: {error}"
+        rest = (why for at, why in self._failures.items() if at not in self._answers)
+        return Unavailable("; ".join([*self._answers.values(), *rest]))
 
 
 @dataclass
@@ -156,6 +170,9 @@ class Cluster:
     ) -> Any:
         """A response is a node's only if it has the field `expected`."""
         silence = min(max(backoff.remaining, _LAST_TRY_SECONDS), SILENCE_SECONDS)
+        if may_hang := len(self.endpoints) // 2:
+            # Nodes that hang must leave time for one that works.
+            silence = min(silence, self.timeout / (may_hang + 1))
         request = self.request(f"{endpoint}/api/v1/{route}", {}, body, silence)
         response = await self.io.send(request)
         try:

@@ -7,6 +7,8 @@ const TLS_CODES = /CERT|UNABLE_TO_VERIFY|^ERR_SSL_.*(ALERT|WRONG_VERSION|PACKET_
 export class Endpoints {
   readonly #urls: string[];
   readonly #tlsFailures = new Set<string>();
+  /** The last failure of each address since a request last succeeded. */
+  readonly #outage = new Map<string, { text: string; answered: boolean }>();
   #index = 0;
 
   constructor(addresses: string | readonly string[], tls: boolean) {
@@ -19,8 +21,22 @@ export class Endpoints {
     return this.#urls[this.#index] as string;
   }
 
-  reached(url: string): void {
+  /** One address's part of a timeout: nodes that hang must leave time for one that works. */
+  share(timeoutMs: number): number {
+    return Math.ceil(timeoutMs / (Math.floor(this.#urls.length / 2) + 1));
+  }
+
+  reached(url: string, served: boolean): void {
     this.#tlsFailures.delete(url);
+    if (served) this.#outage.clear();
+  }
+
+  /** Names each address tried. Nodes' answers come first, since they know the cause. */
+  summarize(url: string, { message, cause }: UnavailableError): UnavailableError {
+    const answered = !message.startsWith(url);
+    this.#outage.set(url, { text: answered ? `${url}: ${message}` : message, answered });
+    const failures = [...this.#outage.values()].sort((a, b) => +b.answered - +a.answered);
+    return new UnavailableError(failures.map((it) => it.text).join("; "), { cause });
   }
 
   /** Concurrent requests that fail at one address move on by one, not by one each. */

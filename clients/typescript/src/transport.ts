@@ -20,7 +20,7 @@ export interface ConnectOptions {
   keyspace?: string | undefined;
   /** How long a call keeps retrying; 30,000 by default. */
   timeoutMs?: number | undefined;
-  /** How long one node may take to respond; 15,000 by default, or `timeoutMs` if that is less. */
+  /** How long one node may take to respond; by default its share of `timeoutMs`, at most 15,000. */
   requestTimeoutMs?: number | undefined;
 }
 
@@ -65,13 +65,13 @@ export class Transport {
       "requestTimeoutMs",
     ]);
     const { user, password, keyspace, timeoutMs = 30_000 } = options;
-    const { requestTimeoutMs = Math.min(15_000, timeoutMs) } = options;
+    const secureContext = tlsContext(options);
+    this.#endpoints = new Endpoints(addresses, secureContext !== undefined);
+    const { requestTimeoutMs = Math.min(15_000, this.#endpoints.share(timeoutMs)) } = options;
     this.timeoutMs = checkInteger("timeoutMs", timeoutMs, 1);
     this.#requestTimeoutMs = checkInteger("requestTimeoutMs", requestTimeoutMs, 1, MAX_TIMER_MS);
     if (user !== undefined || password !== undefined) this.#headers.authorization = basic(options);
     this.#query = keyspace === undefined ? [] : [`keyspace=${encodeURIComponent(keyspace)}`];
-    const secureContext = tlsContext(options);
-    this.#endpoints = new Endpoints(addresses, secureContext !== undefined);
     this.#agent = new Agent({ connect: { secureContext }, headersTimeout: 0, bodyTimeout: 0 });
   }
 
@@ -151,7 +151,7 @@ export class Transport {
       dispatcher: this.#agent,
       redirect: "manual",
     });
-    this.#endpoints.reached(url);
+    this.#endpoints.reached(url, response.ok);
     if (response.ok) return response;
     const error = errorIn(await readJson(response));
     throw error ? refusal(error) : proxyError(url, response);
@@ -160,7 +160,7 @@ export class Transport {
   #failed(url: string, cause: unknown): PontoonError {
     const error = cause instanceof PontoonError ? cause : this.#endpoints.explain(url, cause);
     if (!isRefusal(error)) this.#endpoints.leave(url);
-    return error;
+    return error instanceof UnavailableError ? this.#endpoints.summarize(url, error) : error;
   }
 }
 

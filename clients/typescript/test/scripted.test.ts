@@ -71,6 +71,14 @@ test("a read moves on from a hung node and from one without a majority", async (
   assert.equal(await connect(addresses, { requestTimeoutMs: 300 }).get("a"), "1");
 });
 
+test("a hung node leaves time for the next, whose answer leads the last error", async (t) => {
+  const hung = (await serve(t, silence)).address;
+  const node = (await serve(t, json(error("unavailable"), 503))).address;
+  await assert.rejects(connect([hung, node], { timeoutMs: 1000 }).get("a"), {
+    message: `http://${node}: unavailable; http://${hung}: no response within 500 ms`,
+  });
+});
+
 test("retries end at the deadline, with the address in the error", async (t) => {
   const { address } = await serve(t, hangUp);
   await assert.rejects(connect(address, { timeoutMs: 50 }).put("a", "1"), {
