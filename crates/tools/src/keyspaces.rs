@@ -1,8 +1,8 @@
 //! Keyspaces as the placement driver's pages have them.
 
-use client::ApiVersion;
 use client::remote::http::{refusal, request_over, segment};
 use client::remote::{CALL_TIMEOUT, Placement};
+use client::{ApiVersion, ClientError};
 use serde_json::Value;
 
 use crate::CommandError;
@@ -15,13 +15,18 @@ pub(crate) const NEEDS_V2: &str = "keyspaces need a cluster that was founded wit
 
 /// The page of a keyspace, or of all if the name is empty.
 pub(crate) async fn ask(connection: &Connection, name: &str) -> Result<Value, CommandError> {
-    page(with_keyspaces(connection)?, name).await
+    page(with_keyspaces(connection).await?, name).await
 }
 
-fn with_keyspaces(connection: &Connection) -> Result<&Placement, CommandError> {
-    match connection.version {
-        ApiVersion::V2 => Ok(connection.db.link().placement()),
-        _ => Err(CommandError::new(NEEDS_V2)),
+/// The placement driver, once it has a leader: a timestamp waits for one, and a page does not.
+async fn with_keyspaces(connection: &Connection) -> Result<&Placement, CommandError> {
+    if connection.version != ApiVersion::V2 {
+        return Err(CommandError::new(NEEDS_V2));
+    }
+    match Box::pin(connection.db.timestamp()).await {
+        // The page explains a refusal itself.
+        Ok(_) | Err(ClientError::Refused { .. }) => Ok(connection.db.link().placement()),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -45,7 +50,7 @@ fn unknown(name: &str) -> CommandError {
 
 /// The id of a keyspace that clients may use.
 pub(crate) async fn id_of(connection: &Connection, name: &str) -> Result<u32, CommandError> {
-    usable_id(with_keyspaces(connection)?, name).await
+    usable_id(with_keyspaces(connection).await?, name).await
 }
 
 /// The same in a cluster that is known to have keyspaces.

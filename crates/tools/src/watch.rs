@@ -99,6 +99,15 @@ async fn watch(args: &WatchArgs) -> Result<(), CommandError> {
         watch = watch.with_old_values();
     }
     if let Some(name) = &args.name {
+        let saved = connection.explain(db.checkpoint_of(name)).await?;
+        if let Some(saved) = saved.filter(|saved| *saved < from) {
+            complain(format_args!(
+                "pontoon: warning: --from skips the changes since the checkpoint of {name:?}, {} \
+                 ({}): without --from, a watch resumes at its checkpoint",
+                saved.0,
+                time_of(saved)
+            ));
+        }
         watch = watch.named(name);
     }
     complain(format_args!(
@@ -174,7 +183,7 @@ async fn in_keyspace(
             "--keyspace needs a cluster that was founded with --api-version 2",
         )),
         (ApiVersion::V2, Some(name)) => {
-            Ok(db.in_keyspace(keyspaces::usable_id(db.link().placement(), name).await?))
+            Ok(db.in_keyspace(connection.explain(keyspaces::id_of(connection, name)).await?))
         }
     }
 }

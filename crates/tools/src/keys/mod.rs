@@ -142,20 +142,28 @@ fn run<T>(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(|why| CommandError::new(format!("cannot start: {why}")))?;
-    let connection =
-        runtime.block_on(Connection::open(&flags.tls, &flags.addr, flags.api_version, 1))?;
+    let connection = Connection::open(&flags.tls, &flags.addr, flags.api_version, 1);
+    let connection = runtime.block_on(connection).map_err(without_call)?;
     if connection.version == ApiVersion::V1Ttl && flags.kind() != Kind::Raw {
         return Err(CommandError::new(
             "a cluster of API version 1ttl has only raw keys: add --raw",
         ));
     }
     let keyspace = match &flags.keyspace {
-        Some(name) => runtime.block_on(keyspaces::id_of(&connection, name))?,
+        Some(name) => runtime.block_on(connection.explain(keyspaces::id_of(&connection, name)))?,
         None => 0,
     };
     let db = connection.db.in_keyspace(keyspace);
     let outcome = runtime.block_on(connection.explain(Box::pin(work(&db))));
     // A commit releases its last locks in the background.
     runtime.block_on(db.link().finish_tasks());
-    outcome
+    outcome.map_err(without_call)
+}
+
+/// Drops the RPC's name from a permission error, which already says what the user may not do.
+fn without_call(error: CommandError) -> CommandError {
+    match error.to_string().split_once(" was refused: ") {
+        Some((_, why)) if why.contains("permission denied") => CommandError::new(why),
+        _ => error,
+    }
 }

@@ -28,13 +28,20 @@ pub fn scan(args: &ScanArgs) -> Result<(), CommandError> {
         };
         let unread = Some(range.clone());
         let pages = Pages { db, snapshot, unread, reverse: args.reverse, rows: PAGE_ROWS };
-        let has_keys = Box::pin(print_pages(pages, args)).await?;
+        let has_keys = Box::pin(print_pages(pages, args)).await.map_err(with_hint)?;
         if !has_keys && kind.other().has_key_in(db, &range.start, &range.end).await {
             let other = way_to(kind.other());
             complain(format_args!("pontoon: nothing is found, but the range has {other}"));
         }
         Ok(())
     })
+}
+
+fn with_hint(error: CommandError) -> CommandError {
+    if !error.to_string().contains("may not read") {
+        return error;
+    }
+    CommandError::new(format!("{error}: give a prefix that the user may read"))
 }
 
 fn range_of(args: &ScanArgs) -> Result<KeyRange, CommandError> {

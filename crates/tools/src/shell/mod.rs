@@ -129,7 +129,7 @@ pub fn run_line(flags: &ShellLine) -> Result<(), CommandError> {
     let mut session =
         Session { connection, keyspace: (0, None), txn: None, has_writes: false, out };
     if let Some(name) = flags.keyspace.clone() {
-        runtime.block_on(session.enter(name))?;
+        runtime.block_on(connection.explain(session.enter(name)))?;
     }
     let is_typed = args.execute.is_empty() && io::stdin().is_terminal();
     let outcome = match (is_typed, args.execute.is_empty()) {

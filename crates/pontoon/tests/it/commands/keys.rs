@@ -170,5 +170,7 @@ fn keys_of_a_keyspace_are_shown_as_written_in_tables_and_permission_errors() {
     cluster.says(&app("get app/1 --raw"), 2, "leave out --raw");
     cluster.says(&app("put Zoë 1"), 1, "may not write the key \"Zoë\" in keyspace 1");
     cluster.says(&app("get Zoë --raw"), 1, "may not read the key \"Zoë\" in raw keyspace 1");
-    cluster.says(&app("scan --from-key ë"), 1, "may not read all keys from \"ë\" in keyspace 1");
+    let denied = "pontoon: permission denied: user \"app\" may not read all keys from \"ë\" in \
+                  keyspace 1: give a prefix that the user may read";
+    cluster.says(&app("scan --from-key ë"), 1, denied);
 }

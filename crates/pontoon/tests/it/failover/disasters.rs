@@ -81,7 +81,7 @@ async fn tools_name_the_missing_stores_with_and_without_a_majority() {
     let recover = format!("pontoon ctl recover {} {}", ids[0], ids[1]);
     let cause = ["1 of 3 members answer", &missing(0), &missing(1), &recover];
     until(&at[2], &["ctl", "health"], |ran| ran.out.contains("members answer")).says(1, &cause);
-    let looks: [(&[&str], &str); 8] = [
+    let looks: [(&[&str], &str); 9] = [
         (&["ctl", "stores"], "answers"),
         (&["ctl", "regions"], "no majority: missing on"),
         (&["ctl", "region", "system"], "committed"),
@@ -90,6 +90,7 @@ async fn tools_name_the_missing_stores_with_and_without_a_majority() {
         (&["ctl", "may-stop", &ids[2]], "must not stop"),
         (&["ctl", "--timeout", "8", "split", "2", "m"], "not done within"),
         (&["shell", "-e", "begin"], "Tso"),
+        (&["get", "k", "--keyspace", "app", "--api-version", "2"], ""),
     ];
     std::thread::scope(|scope| {
         for (line, shown) in looks {

@@ -123,6 +123,11 @@ async fn a_named_watch_goes_on_where_it_ended_and_holds_collection_back() {
         }
         assert_eq!(cluster.events(&["--name", "index"]), [json!([{ "key": "k", "value": value }])]);
     }
+    for (from, warns) in [(&[][..], false), (&["--from", "now"][..], true)] {
+        let output = cluster.watch(&[from, &["--name", "index"]].concat());
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && errors.contains("--from skips") == warns, "{errors}");
+    }
     let held = cluster.db.checkpoint_of("index").await.expect("an answer").expect("a hold");
     let mut pd = PdClient::connect(cluster.url()).await.expect("it serves");
     let header = Some(proto::pdpb::RequestHeader {
