@@ -94,7 +94,8 @@ impl TxnService {
         let mut read = self.read_options(&context, request.version, request.need_commit_ts);
         let keys = self.requests().keys(&context, request.keys)?;
         let guard = self.guard(&target, &mut read, &ReadKeys::Keys(&keys)).await?;
-        let first = keys.first().cloned();
+        let (first, last) = (keys.iter().min().cloned(), keys.iter().max().cloned());
+        let traffic = guard.view().traffic.clone();
         let kept = read.clone();
         let asked = keys.len();
         let few = asked <= INLINE_KEYS_MAX;
@@ -111,6 +112,10 @@ impl TxnService {
         self.store().metering().read(target.account, asked as u64);
         let pairs = replies::pairs(rows, request.need_commit_ts);
         let seen = seen(&pairs, total_versions);
+        if let Some((first, last)) = first.zip(last) {
+            let bytes = seen.processed_versions_size as usize;
+            traffic.scanned(asked, bytes, || (first.region(), last.region()));
+        }
         let details = details::of_read(target.began, started, self.now(), seen);
         let exec_details_v2 = Some(details);
         Ok(kvrpcpb::BatchGetResponse { pairs, exec_details_v2, ..Default::default() })

@@ -220,3 +220,13 @@ async fn health_has_a_growing_number() {
     let request = kvrpcpb::BroadcastTxnStatusRequest::default();
     client.broadcast_txn_status(request).await.expect("empty success");
 }
+
+#[tokio::test]
+async fn a_transactional_batch_get_counts_as_load_of_its_region() {
+    let node = Node::start(ApiVersion::V1).await;
+    let (context, keys) = (node.context(), vec!["a".into(), "b".into()]);
+    let request = kvrpcpb::BatchGetRequest { context, keys, version: 1, ..Default::default() };
+    node.client().await.kv_batch_get(request).await.expect("answered");
+    let [requests, keys, ..] = node.views.get(REGION).expect("it leads").traffic.totals();
+    assert_eq!((requests, keys), (1, 2));
+}
