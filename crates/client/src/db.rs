@@ -125,8 +125,8 @@ impl<L: Link> Db<L> {
         Box::pin(attempt.commit(&self.core, self.txn_keys())).await
     }
 
-    /// The commit timestamp of the [`Attempt`] with this `id`, which writes `key`. `None`: it is not
-    /// committed, and never will be. An undecided attempt is rolled back.
+    /// The commit timestamp of the [`Attempt`] with this `id`, which writes `key`. `None`: it is
+    /// not committed, and never will be. An undecided attempt is rolled back.
     pub async fn outcome(
         &self,
         id: TimeStamp,

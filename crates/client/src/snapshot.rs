@@ -2,6 +2,7 @@
 
 mod changes;
 mod plans;
+mod shared;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -18,8 +18,8 @@ mod embedded;
 
 pub use base::TimeStamp;
 pub use client::{
-    ApiVersion, Attempt, SerializableTxn, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair, Raw,
-    Snapshot, Txn, TxnOptions, Watch, WatchEvent, remote,
+    ApiVersion, Attempt, CasOutcome, Change, ClientError, Commit, Db, Expected, NewValue, Pair,
+    Raw, SerializableTxn, Snapshot, Txn, TxnOptions, Watch, WatchEvent, remote,
 };
 pub use server::Config;
 

@@ -192,8 +192,9 @@ pub(super) async fn prewrite<L: Link>(
         at += group.count;
     }
     let mut parts = parts.into_iter();
-    let mut running: FuturesUnordered<_> =
-        parts.by_ref().take(PARTS_AT_ONCE).map(|part| prewrite_part(core, plan, part)).collect();
+    // Boxed: the set would copy each of these large futures several times.
+    let begin = |part| Box::pin(prewrite_part(core, plan, part));
+    let mut running: FuturesUnordered<_> = parts.by_ref().take(PARTS_AT_ONCE).map(begin).collect();
     let mut sum = Done::default();
     let mut is_async = plan.async_commit;
     while let Some(done) = running.next().await {
@@ -202,7 +203,7 @@ pub(super) async fn prewrite<L: Link>(
         sum.min_commit_ts = sum.min_commit_ts.max(done.min_commit_ts);
         sum.one_pc_commit_ts = sum.one_pc_commit_ts.max(done.one_pc_commit_ts);
         sum.lost |= done.lost;
-        running.extend(parts.next().map(|part| prewrite_part(core, plan, part)));
+        running.extend(parts.next().map(begin));
     }
     Ok(Prewritten {
         one_pc: (sum.one_pc_commit_ts != 0).then_some(TimeStamp(sum.one_pc_commit_ts)),

@@ -6,3 +6,4 @@ mod pessimistic;
 mod raw;
 mod reads;
 mod script;
+mod serializable;

@@ -120,7 +120,9 @@ impl Store {
         work: impl FnMut(&mut Serializable<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
         let (work, _timers) = (RefCell::new(work), self.runtime.enter());
-        park_until(self.db.transact(async |txn| work.borrow_mut()(&mut Serializable { store: self, txn })))
+        park_until(
+            self.db.transact(async |txn| work.borrow_mut()(&mut Serializable { store: self, txn })),
+        )
     }
 
     /// Waits for anything async about the store, such as a call of [`Db::raw`].
@@ -212,7 +214,12 @@ impl Serializable<'_> {
     }
 
     /// The last `limit` pairs of `[start, end)`, the last one first.
-    pub fn scan_reverse(&self, start: &[u8], end: &[u8], limit: usize) -> Result<Vec<Pair>, ClientError> {
+    pub fn scan_reverse(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Pair>, ClientError> {
         self.store.wait(self.txn.scan_reverse(start, end, limit))
     }
 

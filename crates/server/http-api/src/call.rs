@@ -71,11 +71,6 @@ impl<'a> Call<'a> {
         Ok(at)
     }
 
-    /// `bytes`, or less on a node with little memory.
-    pub(crate) fn affordable(&self, bytes: usize) -> usize {
-        self.store.memory().part(limits::MEMORY_PARTS, bytes)
-    }
-
     /// Waits until the node has memory for `bytes` more of this request or its response.
     pub(crate) async fn charge(&mut self, bytes: usize) {
         self.charged += bytes;
@@ -95,7 +90,7 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) async fn body(&mut self, limit: usize, what: &str) -> Result<Bytes, ApiError> {
-        let limit = self.affordable(limit);
+        let limit = self.store.memory().part(limits::MEMORY_PARTS, limit);
         let announced = self.request.body().size_hint().lower().try_into().unwrap_or(usize::MAX);
         check_limit(announced, limit, what)?;
         self.charge(announced).await;

@@ -64,6 +64,11 @@ impl ApiError {
         Code::TooOld.because("the timestamp is below the GC safe point: its versions are collected")
     }
 
+    pub(crate) fn unavailable(cause: &str) -> Self {
+        let state = "the cluster has no majority or is overloaded (see /cluster/health)";
+        Code::Unavailable.because(format!("{state}: {cause}"))
+    }
+
     pub(crate) fn json(&self) -> Value {
         let retryable = matches!(self.code, Code::Conflict | Code::TooOld | Code::Unavailable);
         json!({ "error": { "code": self.code, "message": self.message, "retryable": retryable } })
@@ -109,7 +114,7 @@ impl From<ClientError> for ApiError {
             }
             Refused { call: Attempt::BAD_ID, .. } => Code::Invalid,
             Refused { message, .. } if message.contains("ask for fewer keys") => Code::TooLarge,
-            GaveUp { .. } | Unreachable { .. } => Code::Unavailable,
+            GaveUp { .. } | Unreachable { .. } => return Self::unavailable(&error.to_string()),
             _ if error.may_be_run_again() => Code::Conflict,
             _ => Code::Failed,
         };

@@ -29,6 +29,12 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Data(pub(crate) Bytes);
 
+/// The size that counts against a response's limits: in text, a control character takes six bytes.
+pub(crate) fn weight(bytes: &[u8]) -> usize {
+    let text = std::str::from_utf8(bytes).unwrap_or_default();
+    bytes.len() + 5 * text.bytes().filter(|byte| *byte < b' ').count()
+}
+
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Binary {
@@ -161,6 +167,12 @@ mod tests {
             let keys = parse::<Keys>(&body).unwrap().keys;
             assert_eq!(keys, [Data("ë".into()), Data(vec![0xff].into())]);
         }
+    }
+
+    #[test]
+    fn zeros_weigh_what_their_escapes_take() {
+        let json = serde_json::to_string(&Data("a\0\0".into())).unwrap();
+        assert_eq!((weight(b"a\0\0"), weight(b"\xff\0\0")), (json.len() - 2, 3));
     }
 
     #[test]

@@ -12,18 +12,24 @@ use proto::kvrpcpb::{MvccWrite, Op};
 use serde_json::json;
 
 use crate::call::Call;
-use crate::cluster::Db;
+use crate::cluster::{Db, Gets};
 use crate::error::{ApiError, Code};
 use crate::json::Ts;
 use crate::limits;
 use crate::preconditions::{Preconditions, etag};
 
-pub(crate) async fn get(call: &mut Call<'_>, key: &[u8]) -> Result<Response, ApiError> {
+pub(crate) async fn get(
+    call: &mut Call<'_>,
+    gets: &Gets,
+    key: &Bytes,
+) -> Result<Response, ApiError> {
     call.user.check_key(Use::Read, key)?;
     let (at, conditions) = (call.query.timestamp("at")?, Preconditions::of(call.headers())?);
-    let now = call.db.timestamp().await?;
-    let snapshot = call.db.snapshot_at(call.snapshot_ts(at, now)?);
-    let Some((value, version)) = snapshot.get_with_commit_ts(key).await? else {
+    let found = match at {
+        None => gets.newest(&call.db, call.keyspace, key).await?,
+        Some(at) => Box::pin(get_at(call, key, at)).await?,
+    };
+    let Some((value, version)) = found else {
         return Err(Code::NotFound.because(format!("\"{}\" has no value", Readable::new(key))));
     };
     conditions.check_read(Some(version))?;
@@ -32,6 +38,16 @@ pub(crate) async fn get(call: &mut Call<'_>, key: &[u8]) -> Result<Response, Api
         true => (StatusCode::NOT_MODIFIED, tag).into_response(),
         false => (tag, value).into_response(),
     })
+}
+
+async fn get_at(
+    call: &mut Call<'_>,
+    key: &[u8],
+    at: TimeStamp,
+) -> Result<Option<(Bytes, TimeStamp)>, ApiError> {
+    let now = call.db.timestamp().await?;
+    let snapshot = call.db.snapshot_at(call.snapshot_ts(Some(at), now)?);
+    Ok(snapshot.get_with_commit_ts(key).await?)
 }
 
 pub(crate) async fn put(call: &mut Call<'_>, key: &[u8]) -> Result<Response, ApiError> {
@@ -85,7 +101,8 @@ impl<'a> Write<'a> {
     async fn try_commit(&self, db: &Db, options: TxnOptions) -> Result<TimeStamp, ApiError> {
         let mut txn = db.begin(options).await?;
         if !self.conditions.is_empty() {
-            let current = db.snapshot_at(txn.start_ts()).get_with_commit_ts(self.key).await?;
+            let snapshot = db.snapshot_at(txn.start_ts());
+            let current = Box::pin(snapshot.get_with_commit_ts(self.key)).await?;
             self.conditions.check_write(current.map(|(_, version)| version))?;
         }
         match &self.value {
@@ -104,7 +121,10 @@ pub(crate) async fn versions(call: &mut Call<'_>) -> Result<Response, ApiError> 
     call.db.snapshot().await?.get(&key).await?;
     let records = call.db.versions(&key).await?.writes;
     let mut changes = records.iter().filter(|record| matches!(record.r#type(), Op::Put | Op::Del));
-    let version = |it: &MvccWrite| json!({ "commit_ts": Ts(TimeStamp(it.commit_ts)), "deleted": it.r#type() == Op::Del });
+    let version = |record: &MvccWrite| {
+        let (commit_ts, deleted) = (Ts(TimeStamp(record.commit_ts)), record.r#type() == Op::Del);
+        json!({ "commit_ts": commit_ts, "deleted": deleted })
+    };
     let versions = Vec::from_iter(changes.by_ref().take(limits::VERSIONS).map(version));
     Ok(Json(json!({ "versions": versions, "more": changes.next().is_some() })).into_response())
 }

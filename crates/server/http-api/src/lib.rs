@@ -47,7 +47,7 @@ use node::PlacementLink;
 use pd_api::PdService;
 
 use self::call::Call;
-use self::cluster::Cluster;
+use self::cluster::{Cluster, Gets};
 use self::error::{ApiError, Code};
 use self::route::Route;
 use self::watch::Watches;
@@ -60,6 +60,7 @@ pub fn serves(path: &str) -> bool {
 /// The API of one node. Its background tasks end when it is dropped.
 pub struct HttpApi {
     cluster: Cluster,
+    gets: Gets,
     watches: Arc<Watches>,
     advertise: String,
 }
@@ -76,7 +77,7 @@ impl HttpApi {
     ) -> Self {
         let cluster = Cluster::new(kv, pd, link.clone(), members.remote().clone());
         let watches = Arc::new(Watches::new(cluster.store().clone(), closed));
-        Self { cluster, watches, advertise: members.advertise().to_owned() }
+        Self { cluster, gets: Gets::default(), watches, advertise: members.advertise().to_owned() }
     }
 
     /// Answers a request that came over the connection `visit`.
@@ -111,7 +112,7 @@ impl HttpApi {
         let call = &mut Call::new(&self.cluster, route, request).await?;
         // Boxes, so that a get does not have the size of a commit.
         match route {
-            Route::Get(key) => keys::get(call, key).await,
+            Route::Get(key) => keys::get(call, &self.gets, key).await,
             Route::Put(key) => Box::pin(keys::put(call, key)).await,
             Route::Delete(key) => Box::pin(keys::delete(call, key)).await,
             Route::Versions => Box::pin(keys::versions(call)).await,

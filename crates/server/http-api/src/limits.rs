@@ -9,9 +9,9 @@ const _: () = assert!(((KEY_BYTES + 4) / 8 + 1) * 9 < base::limits::KEY_SIZE_MAX
 pub(crate) const VALUE_BYTES: usize = 4 << 20;
 const _: () = assert!(VALUE_BYTES < base::limits::RAFT_ENTRY_SIZE_MAX);
 
-/// A body has at most so many bytes, and a response to `/read` twice as many ...
+/// A body has at most so many bytes ...
 pub(crate) const BODY_BYTES: usize = 16 << 20;
-/// ... and each at most this part of the node's memory limit.
+/// ... and at most this part of the node's memory limit.
 pub(crate) const MEMORY_PARTS: u64 = 16;
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The rest of a refused body is read for so long.
@@ -19,6 +19,9 @@ pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) const PAGE_ITEMS_DEFAULT: usize = 100;
 pub(crate) const PAGE_BYTES: usize = 4 << 20;
+/// The response to `/read`. It holds any page, even one that ends with a value of zeros.
+pub(crate) const READ_BYTES: usize = 32 << 20;
+const _: () = assert!(PAGE_BYTES + 6 * (KEY_BYTES + VALUE_BYTES) < READ_BYTES);
 pub(crate) const VERSIONS: usize = 100;
 
 /// The items of a page, and of each list in a request.

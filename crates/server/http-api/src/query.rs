@@ -1,5 +1,7 @@
 //! Percent-encoded paths and query parameters. They are bytes, not text, as keys are.
 
+use std::borrow::Cow;
+
 use base::{Readable, TimeStamp};
 use bytes::Bytes;
 
@@ -13,7 +15,7 @@ pub(crate) fn unescape(text: &str) -> Result<Bytes, ApiError> {
         let rule = "in a URL, two hexadecimal digits follow each %: write % itself as %25";
         return Err(Code::Invalid.because(rule));
     }
-    Ok(percent_encoding::percent_decode_str(text).collect())
+    Ok(Cow::from(percent_encoding::percent_decode_str(text)).into_owned().into())
 }
 
 /// The parameters of a request.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::Call;
 use crate::cluster::Snapshot;
 use crate::error::{ApiError, Code, check_limit};
-use crate::json::{Data, Ts};
+use crate::json::{Data, Ts, weight};
 use crate::limits;
 
 /// The keys that begin with `prefix`.
@@ -119,7 +119,7 @@ impl Scan {
                     page.more = true;
                     break;
                 }
-                page.bytes += key.len() + value.len();
+                page.bytes += weight(&key) + weight(&value);
                 let value = (!self.keys_only).then_some(Data(value));
                 page.items.push(Item { key: Data(key), value });
             }

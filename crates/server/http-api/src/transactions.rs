@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::call::Call;
 use crate::cluster::Db;
 use crate::error::{ApiError, Code, check_limit};
-use crate::json::{CommitId, Data, Ts, bounded};
+use crate::json::{CommitId, Data, Ts, bounded, weight};
 use crate::limits;
 use crate::ranges::{Bounds, Page, ScanRequest, Step};
 
@@ -48,15 +48,15 @@ pub(crate) async fn read(call: &mut Call<'_>) -> Result<Response, ApiError> {
     let at = call.snapshot_ts(at.map(|at| at.0), now)?;
     let snapshot = call.db.snapshot_at(at);
 
-    let (limit, mut total) = (call.affordable(2 * limits::BODY_BYTES), 0);
+    let mut total = 0;
     let mut count = |bytes| {
         total += bytes;
-        check_limit(total, limit, "bytes in the response")
+        check_limit(total, limits::READ_BYTES, "bytes in the response")
     };
     let (mut values, mut step) = (Vec::with_capacity(keys.len()), Step::default());
     while let Some(keys) = keys[values.len()..].chunks(step.rows()).next() {
         let Some(found) = step.unless_too_large(snapshot.batch_get(keys).await)? else { continue };
-        let bytes = keys.iter().filter_map(|key| found.get(key)).map(Bytes::len).sum();
+        let bytes = keys.iter().filter_map(|key| found.get(key)).map(|it| weight(it)).sum();
         values.extend(keys.iter().map(|key| found.get(key).cloned().map(Data)));
         count(bytes)?;
         step.adapt(bytes);

@@ -16,6 +16,7 @@ const PATHS: &[(&str, &str)] = &[
     ("/status", "this node: version, uptime, ids, number of regions"),
     ("/ready", "200 once every region here has a leader"),
     ("/cluster/health", "missing stores, troubled regions and remedies, even without a majority"),
+    ("/api/v1/openapi.json", "the HTTP API for keys, transactions and watches"),
     ("/version", "the release of etcd whose API this is; POST /v3/... is that API as JSON"),
     ("/health", "whether etcd's API works here; likewise /livez and /readyz"),
     ("/config", "the configuration in effect; POST {\"name\": value} changes it"),

@@ -1,5 +1,6 @@
 //! The node as a client of its cluster, and its cache of keyspace names.
 
+mod gets;
 mod link;
 mod timestamps;
 
@@ -18,6 +19,7 @@ use proto::keyspacepb::keyspace_meta::Keyspace;
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
 use tokio::sync::watch;
 
+pub(crate) use self::gets::Gets;
 use self::link::NodeLink;
 use crate::error::{ApiError, Code};
 use crate::limits;
@@ -93,7 +95,7 @@ impl Cluster {
                 Ok(Some(KeyspaceMeta { keyspace: Some(Keyspace::Id(id)), .. })) => return Ok(id),
                 Ok(_) | Err(Failure::Refused(_)) => break "does not exist",
                 Err(Failure::Passing(why)) if began.elapsed() > limits::RETRY_TIMEOUT => {
-                    return Err(Code::Unavailable.because(format!("the placement driver: {why}")));
+                    return Err(ApiError::unavailable(&why));
                 }
                 Err(Failure::Passing(_)) => self.db.link().wait(limits::RETRY_LONGEST).await,
             }

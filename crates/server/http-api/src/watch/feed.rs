@@ -17,6 +17,8 @@ const FEEDS_MAX: usize = 32;
 
 /// Watches that read the past at a time. Others wait for their turn.
 const CATCH_UPS_MAX: usize = 32;
+/// Each needs so much of the memory limit: it has its own copies of commits, which may be large.
+const CATCH_UP_BYTES: u64 = 128 << 20;
 
 /// A subscription's waiting changes have this part of the memory limit, and at most so many bytes.
 const PENDING: (u64, usize) = (512, 32 << 20);
@@ -43,7 +45,7 @@ impl Feeds {
         Self { open: Mutex::default(), catch_ups: Semaphore::new(CATCH_UPS_MAX), memory }
     }
 
-    /// A feed with all keys of `range`. A new one extends to region boundaries, for further watches.
+    /// A feed with all keys of `range`. A new one extends to region boundaries, to be shared.
     pub(super) async fn covering(
         &self,
         db: &Db,
@@ -82,7 +84,11 @@ impl Feeds {
     }
 
     pub(super) async fn turn_to_catch_up(&self) -> SemaphorePermit<'_> {
-        self.catch_ups.acquire().await.expect("the semaphore is never closed")
+        let at_once = self.memory.part(CATCH_UP_BYTES, CATCH_UPS_MAX).max(2);
+        self.catch_ups
+            .acquire_many(CATCH_UPS_MAX.div_ceil(at_once) as u32)
+            .await
+            .expect("the semaphore is never closed")
     }
 
     pub(super) fn subscribe(&self, db: &Db, range: &KeyRange, from: TimeStamp) -> Subscription {
