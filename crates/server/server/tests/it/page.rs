@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::http::{Running, start};
+use crate::txn::bench::{Client, WakeUpMode, lock, prewrite, wait_for_lock};
 
 /// The head and the body of the answer to somebody who accepts this.
 async fn ask(running: &Running, path: &str, accept: &str) -> (String, String) {
@@ -63,5 +64,31 @@ async fn the_key_browser_is_served_with_its_files() {
     }
     // Every user may ask below `/keys`, so the data of `/page` must not be there.
     running.refused("/keys/cluster", 404, "no such file").await;
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_write_conflict_is_counted_once() {
+    let running = start("page-conflicts", ApiVersionName::V1).await;
+    let counted = async |count: u64| {
+        let page = running.ask("GET", "/metrics", "").await.body;
+        page.contains(&format!("\npontoon_txn_conflicts_total {count}\n"))
+    };
+    let mut client = Client::of(&running.node, &running.node, b"").await;
+    let early = client.ts().await;
+    client.put("k", "1").await;
+    assert!(counted(0).await);
+    client.prewrite(prewrite(early, &[("k", "2")])).await;
+    assert!(counted(1).await, "a prewrite");
+    client.lock(lock(early, early, &["k"])).await;
+    assert!(counted(2).await, "a pessimistic lock");
+    let wait = wait_for_lock(&mut client, "k", WakeUpMode::WakeUpModeNormal).await;
+    let mut request = prewrite(wait.holder, &[("k", "3")]);
+    (request.for_update_ts, request.pessimistic_actions) = (wait.holder, vec![1]);
+    client.prewrite(request).await;
+    let commit_ts = client.ts().await;
+    client.commit(&["k"], wait.holder, commit_ts).await;
+    assert!(wait.told.await.unwrap().errors[0].conflict.is_some());
+    assert!(counted(3).await, "a lock that waited");
     running.stop().await;
 }

@@ -1,7 +1,7 @@
 //! Transactional commands through gRPC, on real nodes.
 
 mod backups;
-mod bench;
+pub(crate) mod bench;
 mod busy;
 mod cache;
 mod deadlocks;
