@@ -15,7 +15,7 @@ use crate::requests::wire::{Tree, Value};
 /// These calls need not end. A watch and a subscription have no end, a
 /// backup is as slow as it was asked to be, and the largest batch of timestamps uses up 16 seconds.
 /// A contender for a lock or in an election waits for the contenders before it.
-const OPEN_ENDED: [&str; 11] = [
+const OPEN_ENDED: [&str; 12] = [
     "Watch",
     "Subscribe",
     "/backup.Backup/backup",
@@ -23,6 +23,7 @@ const OPEN_ENDED: [&str; 11] = [
     "Lock/Lock",
     "Election/Campaign",
     "Election/Observe",
+    "/api/v1/watch",
     "/v3/watch",
     "/v3/lock/lock",
     "/v3/election/campaign",

@@ -37,6 +37,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         }
     }
     routes.extend(gateway());
+    routes.extend(http_api());
     routes
 });
 
@@ -53,6 +54,20 @@ fn gateway() -> Vec<Route> {
     let post = |path| Route { method: "POST", path: format!("/v3/{path}"), words: fields.clone() };
     let get = |path: &str| Route { method: "GET", path: path.to_owned(), words: words(probes) };
     calls.step_by(2).map(post).chain(table(probes, "const PATHS").map(get)).collect()
+}
+
+/// The operations of the HTTP API's description.
+fn http_api() -> Vec<Route> {
+    let text = include_str!("../../../../../server/http-api/src/openapi.json");
+    let description: serde_json::Value = serde_json::from_str(text).expect("it is JSON");
+    let names = words(include_str!("../../../../../server/http-api/src/route.rs"));
+    let mut routes = Vec::new();
+    for (path, operations) in description["paths"].as_object().expect("it has paths") {
+        let methods = METHODS.into_iter().filter(|it| operations[it.to_lowercase()].is_object());
+        let route = |method| Route { method, path: path.clone(), words: names.clone() };
+        routes.extend(methods.map(route));
+    }
+    routes
 }
 
 pub fn all() -> &'static [Route] {
