@@ -58,8 +58,8 @@ pub enum ClientError {
     },
     /// Somebody else wrote the key after this transaction began: run it again.
     #[error(
-        "write conflict on {}: written at {conflict_commit_ts} by another transaction",
-        Readable::new(key)
+        "write conflict on {}: {} by another transaction",
+        Readable::new(key), written(*conflict_commit_ts)
     )]
     Conflict {
         /// The key.
@@ -101,6 +101,10 @@ pub enum ClientError {
         /// The server's words.
         message: String,
     },
+}
+
+fn written(at: TimeStamp) -> String {
+    if at.0 == 0 { "being written".to_owned() } else { format!("written at {at}") }
 }
 
 impl ClientError {

@@ -22,7 +22,7 @@ impl<L: Link> Snapshot<L> {
     /// Fails unless `ranges` (data keys, ascending and disjoint) are unchanged since `since`. From
     /// then on, only the transaction `own` can commit there at or below the snapshot's timestamp.
     ///
-    /// It never waits for a lock: the caller may hold locks that the lock's owner waits for.
+    /// A lock that stays in the way is a conflict at once: its owner may wait for the caller.
     pub(crate) async fn validate(
         self,
         ranges: &[KeyRange],
@@ -39,10 +39,9 @@ impl<L: Link> Snapshot<L> {
             };
             if !reply.data.is_empty() {
                 let error = KeyError::decode(reply.data).map_err(|_| other_kind(CALL))?;
-                match self.meet(CALL, vec![error]).await? {
-                    Some(lock) => return Err(self.locked(&lock)),
-                    None => continue,
-                }
+                let Some(lock) = self.meet(CALL, vec![error]).await? else { continue };
+                let key = self.keys.user_key(&lock.key);
+                return Err(ClientError::Conflict { key, conflict_commit_ts: TimeStamp(0) });
             }
             for part in self.parts(&region, &left) {
                 let whole = left.pop_front().expect("each part is of one range");

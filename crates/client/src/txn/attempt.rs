@@ -171,7 +171,7 @@ async fn decisive_key<L: Link>(
 async fn check_uncollected<L: Link>(at_id: Snapshot<L>, key: Bytes) -> Result<(), ClientError> {
     let id = at_id.timestamp();
     match at_id.validate(&[only(key)], id, id).await {
-        Ok(()) | Err(ClientError::Locked { .. }) => Ok(()),
+        Ok(()) | Err(ClientError::Conflict { .. }) => Ok(()),
         Err(error) => Err(unknown(error)),
     }
 }

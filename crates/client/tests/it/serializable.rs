@@ -50,6 +50,18 @@ fn a_new_commit_timestamp_is_validated_again() {
 }
 
 #[test]
+fn a_live_lock_on_a_read_key_is_a_conflict_without_a_wait() {
+    let (script, db) = Script::with_borders(&[]);
+    let live = lock("b", "b", 1_000, 3_000);
+    for reply in [value(None), prewritten(0, 0), validated(Some(locked(&live)))] {
+        script.reply(reply);
+    }
+    script.reply(status(3_000, 0, Some(live)));
+    let error = read_and_write_a(&db, b"b").unwrap_err();
+    assert_eq!(error.to_string(), "write conflict on b: being written by another transaction");
+}
+
+#[test]
 fn a_shared_get_that_meets_a_lock_is_left_to_its_caller() {
     let (script, db) = Script::with_borders(&["m"]);
     let found = KvPair { key: "a".into(), value: "1".into(), commit_ts: 7, ..Default::default() };
